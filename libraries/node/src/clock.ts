@@ -26,7 +26,7 @@ export function later(a: Time, b: Time, at: Time): Time {
   return since(b, at) <= since(a, at) ? b : a;
 }
 
-/** Returns the pause after some failures in a row: 50 ms to 2 s, with jitter. */
-export function backoff(failures: number): number {
-  return 50 + Math.random() * Math.min(50 * 2 ** failures, 1950);
+/** Returns the pause after some failures in a row: 50 ms to `mostMs`, with jitter. */
+export function backoff(failures: number, mostMs = 2000): number {
+  return 50 + Math.random() * Math.min(50 * 2 ** failures, mostMs - 50);
 }

@@ -25,7 +25,7 @@ export class Core {
       this.checker.begin();
     });
     this.nodes = new Nodes(transport, cluster);
-    this.outage = new Outage(settings, () => this.checker.sync([], '', 0));
+    this.outage = new Outage(settings, this.nodes.evidence, () => this.checker.sync([], '', 0));
     this.checker = new Checker(this.nodes, this.outage, settings);
     this.writer = new Writer(this, this.checker, settings);
   }
@@ -43,7 +43,7 @@ export class Core {
       const ask = async (): Promise<void> => {
         for (let failures = 0; !over; failures++) {
           const outcome = await this.checker.sync([], '', 0).catch(() => undefined);
-          if (outcome?.fresh) return;
+          if (outcome?.fresh && !outcome.behind) return;
           reason = this.checker.lastError ?? reason;
           if (timeoutMs === 0 || this.closed) fail();
           else await sleep(backoff(Math.min(failures, 3)), true);
@@ -60,7 +60,7 @@ export class Core {
     this.closed = true;
     this.outage.waits = false;
     this.checker.begin();
-    this.nodes.close();
+    this.nodes.closed = true;
     const { released } = this.checker.lease;
     if (released) await released;
     this.transport.close?.();

@@ -1,5 +1,6 @@
 import { now, since, type Time } from './clock.js';
 import type { Cluster } from './cluster.js';
+import { type Attempt, Evidence } from './evidence.js';
 import { isObject, text, withKeylessHeader } from './protocol.js';
 import { isNotImitated } from './stand-in.js';
 import { type Cancel, timeout, timer } from './timers.js';
@@ -14,6 +15,10 @@ export interface Tour<T> extends Post {
   readonly patienceMs: number;
   /** The first node may hold the call so long, which is added to both times. */
   readonly waitMs?: number;
+  /** Its attempts are evidence of an outage, unless `read` returns or ends the evidence. */
+  readonly gathers?: boolean;
+  /** While this is true, the call outlasts `timeoutMs` until it is known whether its nodes are silent. */
+  persists?(): boolean;
   /** The call of a silent node ends before the next one begins. */
   readonly alone?: boolean;
   /** The first node loses its patience when another becomes the current one, once its request can no longer begin. */
@@ -39,6 +44,9 @@ const WINDOW_MS = 1000;
 
 /** After that time, a write looks so often whether the library has left its node. */
 const FOLLOW_MS = 100;
+
+/** A call that outlasts its timeout looks so often whether it may end. */
+const PERSIST_MS = 50;
 
 /** The codes of OpenSSL and Node.js for a certificate that fails verification. */
 const CERTIFICATE_CODE = /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH/;
@@ -69,11 +77,12 @@ export class Nodes {
   onMove: (() => void) | undefined;
   /** A node has said that it has peers, and no call has failed for good since. */
   clustered = false;
+  readonly evidence = new Evidence(() => this.candidates());
+  closed = false;
   private lanes: readonly Address[] | undefined;
   private readonly clocks = new WeakMap<Address, { readonly ms: number; readonly arrived: number }>();
   private index = 0;
   private reached = false;
-  private closed = false;
 
   constructor(
     private readonly transport: Transport,
@@ -118,7 +127,7 @@ export class Nodes {
       const first = only ? 0 : this.index;
       const stated = withKeylessHeader(tour.body);
       const began = now();
-      const running = new Map<Address, Cancel>();
+      const running = new Map<Address, { readonly cancel: Cancel; readonly attempt: Attempt | undefined }>();
       const failures = new Set<string>();
       let begun = 0;
       let denials = 0;
@@ -129,7 +138,10 @@ export class Nodes {
         patience?.();
         following?.();
         deadline();
-        for (const cancel of running.values()) cancel();
+        for (const { cancel, attempt } of running.values()) {
+          cancel();
+          attempt?.stop();
+        }
         running.clear();
         // A call from before a move must not undo it.
         if (!only && this.index === first) this.move(nextIndex % addresses.length);
@@ -143,6 +155,11 @@ export class Nodes {
         const resume = tour.resume?.();
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
+      const expire = (): void => {
+        const isEarly = [...running.values()].some(({ attempt }) => attempt?.needsTime());
+        if (isEarly && tour.persists?.()) deadline = timer(PERSIST_MS, expire, background);
+        else fail();
+      };
       const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
       const post = (address: Address, index: number, sent: Time, wasLate = false): void => {
         const note = (failure: string): void => void failures.add(`${address.text}: ${failure}`);
@@ -150,8 +167,11 @@ export class Nodes {
         const leftMs = (): number => (isLast ? timeoutMs - since(began, now()) : tour.patienceMs - since(sent, now()));
         const due = (): number => this.deadline(address, Math.min(leftMs(), wasLate ? Infinity : WINDOW_MS));
         const request = { ...tour, ...stated, deadline: tour.deadline === 0 ? due() : tour.deadline };
+        const holdMs = index === first ? waitMs : 0;
+        const attempt = tour.gathers ? this.evidence.attempt(address, holdMs, since(began, sent)) : undefined;
         const cancel = this.cluster.post(address, request, note, (reply) => {
           if (!running.delete(address)) return;
+          attempt?.stop();
           if (!(reply instanceof Error) && tour.deadline === 0 && !wasLate && Number(reply.time) > 0) {
             following?.(); // The second request may begin until the patience ends.
             this.noteTime(address, Number(reply.time));
@@ -159,7 +179,7 @@ export class Nodes {
             return;
           }
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
-            // Only a stall lets a call outlive its timeout. A node closes a connection on which nothing comes.
+            // The process may have stalled, and a node closes a connection on which nothing comes.
             following?.();
             post(address, index, now());
             return;
@@ -170,13 +190,14 @@ export class Nodes {
             resolve(tour.read(reply, sent, address, index === first));
             end(index);
           } catch (error) {
+            attempt?.fail();
             note(messageOf(error));
             if (isDenial(reply)) denials++;
             if (isNotImitated(error)) reject(error);
             next();
           }
         });
-        running.set(address, cancel);
+        running.set(address, { cancel, attempt });
       };
       const next = (at = now()): void => {
         patience?.();
@@ -187,7 +208,7 @@ export class Nodes {
           if (running.size === 0) fail();
           return;
         }
-        for (const [silent, cancel] of tour.alone ? running : []) {
+        for (const [silent, { cancel }] of tour.alone ? running : []) {
           running.delete(silent);
           cancel();
           failures.add(`${silent.text}: no answer within ${tour.patienceMs} ms`);
@@ -202,14 +223,14 @@ export class Nodes {
         else next();
       };
 
-      const deadline = timeout(tour.timeoutMs, fail, background, waitMs);
+      let deadline = timeout(tour.timeoutMs, expire, background, waitMs);
       next(began);
     });
   }
 
-  /** Refuses further calls. */
-  close(): void {
-    this.closed = true;
+  /** Returns the addresses that a call tries. */
+  private candidates(): readonly Address[] {
+    return this.hasOthers() ? this.all() : this.all().slice(this.index, this.index + 1);
   }
 
   /** The only address of a cluster may be a load balancer. It counts as several, each with connections of its own. */

@@ -1,4 +1,5 @@
 import { NEVER, now, since, type Time } from './clock.js';
+import type { Evidence } from './evidence.js';
 import { Failure } from './nodes.js';
 import type { Settings } from './settings.js';
 import { sleep, timeout } from './timers.js';
@@ -43,14 +44,15 @@ export interface Patience {
 export class Outage {
   /** False for the test double and for a closed client. */
   waits = true;
-  /** When the follower's latest call has timed out, if it has. */
-  silentAt = NEVER;
+  /** The follower's latest call has timed out. */
+  silent = false;
   private window: Window | undefined;
   private ends = 0;
 
-  /** `probe` makes a call that reports to `fail` or `end`. */
+  /** `probe` makes a call that reports to `fail` or `answered`. */
   constructor(
     private readonly settings: Settings,
+    private readonly evidence: Evidence,
     private readonly probe: () => Promise<unknown>,
   ) {}
 
@@ -79,10 +81,17 @@ export class Outage {
     this.window.permanent = !(error instanceof Failure) || error.denied;
   }
 
-  end(): void {
+  /** Notes a fresh answer, with or without a quorum. It ends the waiting. */
+  answered(): void {
     if (this.window) this.ends++;
     this.window = undefined;
-    this.silentAt = NEVER;
+    this.silent = false;
+  }
+
+  /** Notes a confirmed write. */
+  end(): void {
+    this.answered();
+    this.evidence.end();
   }
 
   /** Runs a call that waits no longer than `ms` from now. */
@@ -101,15 +110,21 @@ export class Outage {
     }
   }
 
-  /** Repeats a check that is unknown because of a young outage. */
+  /** Repeats a check that is unknown because of a young outage, or for want of evidence of one. */
   check(ask: () => Promise<Verdict>): Promise<Verdict> {
     const { deadlineMs } = this.settings;
     return this.within(deadlineMs ?? YOUNG_MS, async (patience) => {
       let { ends } = this;
       let verdict = await ask();
-      while (needsNode(verdict) && (this.active || this.ends !== ends)) {
-        const again = await patience.wait();
-        if (!again) break;
+      const awaitRetry = async (): Promise<boolean> => {
+        if ('unsettled' in verdict) {
+          if (!patience.over) await sleep(POLL_MS);
+          return !patience.over;
+        }
+        const metOutage = this.active || this.ends !== ends;
+        return metOutage && patience.wait();
+      };
+      while (needsNode(verdict) && (await awaitRetry())) {
         ends = this.ends;
         verdict = await new Promise<Verdict>((resolve, reject) => {
           if (deadlineMs !== undefined) patience.onOver = resolve.bind(undefined, verdict);

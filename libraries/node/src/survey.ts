@@ -82,7 +82,11 @@ export class Survey {
         only,
         timeoutMs,
         patienceMs: timeoutMs,
-        read: (reply, sent) => (isHealthy(readSync(reply, 0)) ? now().mono - sent.mono : Infinity),
+        read: (reply, sent) => {
+          const sync = readSync(reply, 0);
+          this.core.nodes.evidence.take(sync);
+          return isHealthy(sync) ? now().mono - sent.mono : Infinity;
+        },
       })
       .catch(() => Infinity);
   }

@@ -22,6 +22,16 @@ export function unknown(cause: string, hint: string, permanent = false): Verdict
   return { verdict: 'unknown', cause, message, ...(permanent && { permanent }) };
 }
 
+/** No node with a quorum has answered, but there is no evidence of an outage. The member is not listed. */
+export function unsettled(hint: string): Verdict {
+  return Object.defineProperty(unknown('unanswered', hint), 'unsettled', { value: true });
+}
+
+/** Whether the verdict lets a token pass, at least in an adapter that ignores `exp`. */
+export function admits(verdict: Verdict): boolean {
+  return verdict === ACTIVE || verdict === RETAINED;
+}
+
 /** Whether the verdict is unknown for want of a node that is up to date. */
 export function needsNode(verdict: Verdict): boolean {
   return verdict.verdict === 'unknown' && ['unanswered', 'not_ready', 'stale', 'after'].includes(verdict.cause);

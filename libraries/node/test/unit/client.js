@@ -193,8 +193,12 @@ test('after a failover new tokens share a connection, but a balancer gets to cho
 test('checks rest if one node is stale and the others are silent', async () => {
   let calls = 0;
   const stale = { run: 'r', position: 1, changed: [], fresh_ms: 0, answers: [{ verdict: 'unknown', cause: 'stale' }] };
-  const fetch = (to) => (to.includes(':1/') ? (calls++, Promise.resolve(Response.json(stale))) : new Promise(() => {}));
-  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, log() {} });
+  const fetch = async (to, { body }) => {
+    if (!to.includes(':1/')) return new Promise(() => {});
+    if (body.includes('"tokens"')) calls++;
+    return Response.json(stale);
+  };
+  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, log() {} });
   withoutWaiting(edge);
   for (let i = 0; i < 3; i++) await assert.rejects(edge.allow(`a${i}.b.sig`), UnknownError);
   assert.equal(calls, 1);

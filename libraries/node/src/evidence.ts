@@ -1,0 +1,133 @@
+import { NEVER, now, since, type Time } from './clock.js';
+import { hasQuorum, type Sync } from './protocol.js';
+import { type Cancel, timer } from './timers.js';
+import type { Address } from './url.js';
+
+/** An address is silent when one attempt has had so long, beyond the time for which the node may hold it, */
+const SILENT_MS = 1000;
+
+/** and the process has asked in vain for so long in all: one that has just woken needs new handshakes first. */
+const VAIN_MS = 2000;
+
+/** The nodes may have come back while the process stood still, or did not ask, for longer than this. */
+const GAP_MS = 1000;
+
+/** An address must have been found down so lately, because checks do not wait for the others during an outage. */
+const LIFE_MS = 4000;
+
+/** Silence is counted in slices, and a stall uses up only one. */
+const SLICE_MS = 100;
+
+/** One request to one address. */
+export interface Attempt {
+  /** Reports whether it is too early to take the address for silent. */
+  needsTime(): boolean;
+  /** Ends it without a result. */
+  stop(): void;
+  /** Ends it: the address has failed by itself, or has answered without a quorum. */
+  fail(): void;
+}
+
+/**
+ * Evidence decides whether there is an outage. Without a lease, memory and an answer without a quorum count only then.
+ * A short timeout, a pause of this process and a node that is behind are no evidence.
+ */
+export class Evidence {
+  /** When each address was last found down. */
+  private readonly down = new Map<Address, Time>();
+  /** When the process last ran and was asking. */
+  private asked = NEVER;
+  /** For how long it has run and asked in vain. */
+  private vainMs = 0;
+  /** When a node last showed that there is no outage. Attempts compare its identity. */
+  private ended = NEVER;
+
+  constructor(private readonly addresses: () => readonly Address[]) {}
+
+  /** Reports whether every address is down, for a check that began at `began`. */
+  holds(at: Time, began = at): boolean {
+    if (this.down.size === 0 || since(this.asked, at) > GAP_MS) return false;
+    return this.addresses().every((address) => since(this.down.get(address) ?? NEVER, began) <= LIFE_MS);
+  }
+
+  take(sync: Sync): void {
+    if (hasQuorum(sync) || sync.behind) this.end();
+  }
+
+  end(): void {
+    this.forget();
+    this.ended = now();
+  }
+
+  /**
+   * Begins an attempt, which the node may hold for `holdMs`, in a call that has taken `spentMs` so far. Each has its
+   * own timer, because an edge runtime ends a timer with its request.
+   */
+  attempt(address: Address, holdMs: number, spentMs = 0): Attempt {
+    let last = this.noteAsking();
+    let { ended, vainMs } = this;
+    let callMs = spentMs;
+    let silentMs = -holdMs;
+    let spoiled = false;
+    let sliceMs = 0;
+    let cancel: Cancel | undefined;
+    const stoodStill = (at: Time): boolean => since(last, at) > sliceMs + GAP_MS;
+    const wait = (): void => {
+      // A long poll wakes an idle process only if there is evidence to keep.
+      sliceMs = this.down.size === 0 ? Math.max(SLICE_MS, -silentMs) : SLICE_MS;
+      cancel = timer(sliceMs, count, true);
+    };
+    const count = (): void => {
+      const at = this.noteAsking();
+      if (stoodStill(at)) {
+        spoiled = true;
+        callMs = silentMs = sliceMs = 0;
+      } else if (ended === this.ended) {
+        vainMs += sliceMs;
+      } else {
+        // If other calls are answered while this one is overdue, only its connection is silent.
+        spoiled ||= silentMs >= 0;
+        vainMs = Math.min(sliceMs, since(this.ended, at));
+      }
+      callMs += sliceMs;
+      silentMs += sliceMs;
+      ({ ended } = this);
+      last = at;
+      if (!spoiled) this.noteSilence(address, silentMs, vainMs, at);
+      wait();
+    };
+    wait();
+
+    const stop = (): void => cancel?.();
+    return {
+      needsTime: () => {
+        // Each call has the whole time, or a node that needs it would never end the evidence.
+        if (silentMs < SILENT_MS || callMs < VAIN_MS) return true;
+        return !spoiled && this.vainMs < VAIN_MS;
+      },
+      stop,
+      fail: () => {
+        stop();
+        const at = this.noteAsking();
+        const isOutdated = spoiled || ended !== this.ended || stoodStill(at);
+        if (!isOutdated) this.down.set(address, at);
+      },
+    };
+  }
+
+  private noteSilence(address: Address, silentMs: number, vainMs: number, at: Time): void {
+    this.vainMs = Math.max(this.vainMs, vainMs);
+    if (silentMs >= SILENT_MS && this.vainMs >= VAIN_MS) this.down.set(address, at);
+  }
+
+  private noteAsking(): Time {
+    const at = now();
+    if (since(this.asked, at) > GAP_MS) this.forget();
+    return (this.asked = at);
+  }
+
+  private forget(): void {
+    this.down.clear();
+    this.vainMs = 0;
+  }
+}

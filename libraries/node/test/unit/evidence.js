@@ -1,4 +1,4 @@
-// Without a lease, memory counts only on evidence of an outage. All times here are simulated.
+// Memory counts only under a lease, or on evidence of an outage. All times here are simulated.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pause, run, simulate, suspend, timed, TOKEN } from '../simulation.js';
@@ -344,4 +344,99 @@ test('a poll that its release has overtaken brings no lease, and its id is relea
   await run(5000, () => node.released.length === 2);
   Object.assign(node, { verdict: 'revoked', ...NO_LEASE });
   assert.deepEqual([lease.holds(now()), await check(), node.released], [false, 'revoked', [id, id]]);
+});
+
+test('a recall ends the lease at once', async (t) => {
+  const { node, check } = await simulate(t);
+  Object.assign(node, { members: { recall: true }, verdict: 'revoked' });
+  await run(1000);
+  assert.deepEqual([await check(), node.released.length > 0], ['revoked', true]);
+});
+
+test('heard, fresh and the end of a verdict count from the sending', async (t) => {
+  for (const [maxLagMs, members] of [
+    [1000, {}],
+    [5000, { fresh_ms: 1000 }],
+    [5000, { answers: [{ verdict: 'active', keep_ms: 1000, slots: [] }] }],
+  ]) {
+    const { set, check } = await simulate(t, { follower: false, maxLagMs });
+    pause(40_000);
+    set({ delayMs: 600, members });
+    await check('new.b.sig');
+    set({ delayMs: 1, members: {}, verdict: 'revoked' });
+    pause(399);
+    assert.equal(await check('new.b.sig'), 'active');
+    pause(2);
+    assert.equal(await check('new.b.sig'), 'revoked');
+  }
+});
+
+test('a change voids a verdict that has counted before', async (t) => {
+  const { set, check } = await simulate(t);
+  assert.equal(await check(), 'active');
+  set({ members: { position: 2, changed: [1] }, verdict: 'revoked' });
+  await run(1000);
+  assert.equal(await check(), 'revoked');
+});
+
+test('the time for which a node holds a poll is no silence', async (t) => {
+  const { revokd, set } = await withoutLease(t, { timeoutMs: 100 });
+  set({ mode: 'behind', delayMs: 950 });
+  const { evidence } = revokd.real.nodes;
+  const attempts = t.mock.method(evidence, 'attempt');
+  await run(3000);
+  assert.deepEqual([attempts.mock.calls[0].arguments[1], evidence.holds(now())], [1000, false]);
+});
+
+test('the pauses of the follower do not end the evidence', async (t) => {
+  t.mock.method(Math, 'random', () => 0.999);
+  const { revokd, set } = await simulate(t);
+  set({ mode: 'refusing' });
+  await run(2000);
+  for (let ms = 0; ms < 10_000; ms += 100) {
+    await run(100);
+    assert.ok(revokd.real.nodes.evidence.holds(now()), `no evidence after ${ms} ms`);
+  }
+});
+
+test('the answer to a survey ends the evidence', async (t) => {
+  const { Survey } = await import(new URL('survey.js', import.meta.resolve('revokd')));
+  const { revokd, set, check } = await simulate(t, { count: 2, follower: false });
+  set({ mode: 'refusing' });
+  assert.equal(await check(), 'active');
+  set({ mode: 'healthy', verdict: 'revoked' });
+  await timed(new Survey(revokd.real, 1000).run());
+  assert.equal(await check(), 'revoked');
+});
+
+test('a check does not ask again for a closed client, but does after an earlier 401', async (t) => {
+  const { revokd, set, node, check } = await simulate(t, { follower: false });
+  const { post } = node;
+  node.post = (_, done) => (queueMicrotask(() => done({ status: 401, body: '' })), () => {});
+  await check('new.b.sig');
+  pause(600);
+  Object.assign(node, { post, mode: 'behind' });
+  const waiting = revokd.check(TOKEN);
+  await run(200);
+  set({ mode: 'healthy' });
+  assert.equal((await timed(waiting)).value.verdict, 'active');
+  await timed(revokd.close());
+  assert.equal((await timed(revokd.check(TOKEN))).ms, 0);
+});
+
+test('with a stated maxLagMs, the unknown of a node that is not ready stands', async (t) => {
+  const { set, check } = await simulate(t, { follower: false, maxLagMs: 0, timeoutMs: 100 });
+  set({ mode: 'not_ready' });
+  assert.equal(await check(), 'unknown');
+});
+
+test('a node that is behind does not cost the verdicts from before a failover', async (t) => {
+  const { nodes, check } = await simulate(t, { count: 2 });
+  nodes[0].mode = 'refusing';
+  await run(1200);
+  nodes[1].mode = 'behind';
+  await run(4000);
+  nodes[1].mode = 'refusing';
+  await run(1000);
+  assert.equal(await check(), 'active');
 });

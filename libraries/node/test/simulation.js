@@ -55,6 +55,8 @@ export async function timed(promise) {
  */
 function simulatedNode(run) {
   const node = { run, mode: 'healthy', delayMs: 1, verdict: 'active', members: {}, calls: [], released: [] };
+  node.hangUps = 0;
+  const hangUp = () => node.hangUps++;
   const granted = new Set();
   const answer = ({ path, lease }, call, heldMs) => {
     if (path !== '/v1/sync') return { outcome: 'OUTCOME_REVOKED' };
@@ -78,14 +80,14 @@ function simulatedNode(run) {
   };
   node.post = (post, done) => {
     const call = JSON.parse(post.body);
-    node.calls.push({ ...call, lease: post.lease });
+    node.calls.push({ ...call, lease: post.lease, reconnects: post.reconnects });
     if (post.release) node.released.push(post.release);
     const holds = call.run === node.run && node.mode !== 'refusing' && (!post.lease || granted.has(post.lease));
     const heldMs = holds ? Math.min(call.wait_ms ?? 0, node.mode === 'healthy' ? 1000 : 250) : 0;
     const respond = () => {
       if (node.mode === 'silent') return;
       const body = JSON.stringify(answer(post, call, heldMs));
-      const reply = node.mode === 'refusing' ? new Error('refused') : { status: 200, body, after: '', hangUp() {} };
+      const reply = node.mode === 'refusing' ? new Error('refused') : { status: 200, body, after: '', hangUp };
       timer = start(() => done(reply), node.delayMs);
     };
     let timer = heldMs > 0 ? start(respond, heldMs) : undefined;

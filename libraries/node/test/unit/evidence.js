@@ -412,7 +412,7 @@ test('the answer to a survey ends the evidence', async (t) => {
 test('a check does not ask again for a closed client, but does after an earlier 401', async (t) => {
   const { revokd, set, node, check } = await simulate(t, { follower: false });
   const { post } = node;
-  node.post = (_, done) => (queueMicrotask(() => done({ status: 401, body: '' })), () => {});
+  node.post = (_, done) => (setImmediate(done, { status: 401, body: '' }), () => {});
   await check('new.b.sig');
   pause(600);
   Object.assign(node, { post, mode: 'behind' });
@@ -439,4 +439,43 @@ test('a node that is behind does not cost the verdicts from before a failover', 
   nodes[1].mode = 'refusing';
   await run(1000);
   assert.equal(await check(), 'active');
+});
+
+test('behind a balancer, no_quorum costs a new connection for each other attempt, and one in an outage', async (t) => {
+  const { revokd, set, node, check } = await simulate(t, { follower: false });
+  set({ members: { cluster: true } });
+  await check();
+  assert.equal(node.hangUps, 0);
+  set({ mode: 'no_quorum' });
+  assert.deepEqual([await check(), node.hangUps, node.calls.at(-1).reconnects], ['active', 3, true]);
+  await timed(revokd.real.checker.sync([], '', 0, true));
+  assert.deepEqual([node.hangUps, node.calls.at(-1).reconnects], [4, false]);
+});
+
+test('an unknown of a healthy node removes the verdict that an outage would use, and is not repeated', async (t) => {
+  const { set, check, asked } = await simulate(t, { follower: false });
+  set({ members: { answers: [{ verdict: 'unknown', cause: 'stale' }] } });
+  assert.deepEqual([await check(), asked()], ['unknown', 2]);
+  set({ mode: 'refusing' });
+  assert.equal(await check(), 'unknown');
+});
+
+test('a new token waits for a node that restarts', async (t) => {
+  const { revokd, set } = await simulate(t, { follower: false });
+  set({ mode: 'refusing' });
+  const waiting = revokd.check('new.b.sig');
+  await run(3000);
+  set({ mode: 'healthy' });
+  assert.equal((await timed(waiting)).value.verdict, 'active');
+});
+
+test('only a check that has waited in vain starts a probe, one at a time, and none beside a follower', async (t) => {
+  const probes = ({ calls }) => calls.filter(({ tokens, wait_ms: waitMs }) => !tokens && !waitMs).length;
+  for (const [follower, mode, want] of [[false, 'silent', 1], [false, 'refusing', 0], [true, 'silent', 0]]) {
+    const { revokd, set, node, verdicts } = await withoutLease(t, { follower, timeoutMs: 100 });
+    revokd.real.outage.waits = false;
+    set({ mode });
+    await verdicts(1500);
+    assert.equal(probes(node), want);
+  }
 });

@@ -479,3 +479,12 @@ test('only a check that has waited in vain starts a probe, one at a time, and no
     assert.equal(probes(node), want);
   }
 });
+
+test('a node that has restarted fills the cache again, also for an outage', async (t) => {
+  const { set, check } = await simulate(t, { follower: false });
+  set({ run: 'another' });
+  pause(2500);
+  for (let i = 0; i < 2; i++) await check('new.b.sig');
+  set({ mode: 'refusing' });
+  assert.equal(await check('new.b.sig'), 'active');
+});

@@ -630,7 +630,7 @@ func (a *agent) run(ctx context.Context) error {
 		case <-a.leftCluster:
 		case <-background.Done():
 		}
-		a.node.Resign(background) // its holders need the API to return their leases
+		a.node.Resign(background) // its holders need the API to release their leases
 		stopServing()
 		return nil
 	})

@@ -181,7 +181,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 	serving, stopServing := context.WithCancel(background)
 	defer stopServing()
 	defer context.AfterFunc(ctx, func() {
-		if r := f.replica.Load(); r != nil && r.HasLibraries() { // they need the API to return their leases
+		if r := f.replica.Load(); r != nil && r.HasLibraries() { // they need the API to release their leases
 			r.Resign()
 		}
 		stopServing()

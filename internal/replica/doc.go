@@ -35,6 +35,7 @@
 // whose names end in Locked. Each mirror has:
 //
 //   - tick, which runs the timers of both state machines ten times a second, or once while no checks come;
+//   - sweep, which evicts expired records;
 //   - renewPolicy, which first builds the table if Open has reached no node;
 //   - a reader and a writer for its session, and one for each probe and DNS lookup of a health check;
 //   - with TLS, one that closes the connections to nodes whose CA has been removed.

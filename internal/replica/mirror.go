@@ -111,6 +111,7 @@ func (m *mirror) emptyTable() (*revocation.Table, error) {
 func (m *mirror) run(started func()) {
 	m.spawn(m.pool.Run)
 	m.spawn(m.tick)
+	m.spawn(m.sweep)
 	m.spawn(func(ctx context.Context) {
 		if m.bootstrapLater(ctx) {
 			m.tell(follow.Start{})

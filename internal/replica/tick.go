@@ -39,14 +39,12 @@ type timekeeper struct {
 	nextTick       time.Duration
 }
 
-// tick runs the periodic work until ctx ends: the timers of both state machines, the log, the sampling of tokens and
-// the eviction of expired records.
+// tick runs the periodic work until ctx ends: the timers of both state machines, the log and the sampling of tokens.
 func (m *mirror) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	var nextSample, pause time.Duration
 	last := m.clock.Mono()
-	nextSweep := last + sweepInterval
 	for {
 		select {
 		case <-ctx.Done():
@@ -72,10 +70,14 @@ func (m *mirror) tick(ctx context.Context) {
 
 		m.logStatus()
 		m.granter.LogExpired(m.log)
-		if mono >= nextSweep {
-			nextSweep = mono + sweepInterval
-			m.snap.Load().table.Sweep(m.now.Load())
-		}
+	}
+}
+
+// sweep evicts expired records until ctx ends. In a large table that takes long, which a tick would take for a pause of
+// the process.
+func (m *mirror) sweep(ctx context.Context) {
+	for sleep(ctx, sweepInterval) {
+		m.snap.Load().table.Sweep(m.now.Load())
 	}
 }
 

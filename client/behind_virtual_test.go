@@ -6,7 +6,9 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +26,16 @@ func (c backlogConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 1000)])
 	time.Sleep(time.Duration(n) * 20 * time.Microsecond) // the time on the wire
 	return n, err
+}
+
+type callCounter struct {
+	next  http.RoundTripper
+	calls *atomic.Int64
+}
+
+func (c callCounter) RoundTrip(r *http.Request) (*http.Response, error) {
+	c.calls.Add(1)
+	return c.next.RoundTrip(r)
 }
 
 // writeLocally revokes the tokens old0, old1 and so on, and waits for no lease.
@@ -50,7 +62,10 @@ func TestReplicaThatCatchesUpAsksNode(t *testing.T) {
 					}
 					return backlogConn{conn}, nil
 				}
-				c := OpenReady(t, Config{Addrs: cluster.Addrs, Dial: dial, Mode: mode})
+				calls := new(atomic.Int64)
+				c := OpenReadyWith(t, Config{Addrs: cluster.Addrs, Dial: dial, Mode: mode}, replica.Hooks{
+					Transport: func(next http.RoundTripper) http.RoundTripper { return callCounter{next, calls} },
+				})
 				time.Sleep(2 * time.Second) // it has a lease
 				writer, back := cluster.Servers[cluster.Addrs[0]], time.Now().Add(outage)
 
@@ -73,11 +88,27 @@ func TestReplicaThatCatchesUpAsksNode(t *testing.T) {
 						}
 					}
 				}
+				wantSharedCalls(t, c, calls)
 				if status := c.Status(); status.QuorumAge < 3*time.Second {
 					t.Errorf("the replica has caught up too soon for this test: %+v", status)
 				}
 			})
 		})
+	}
+}
+
+// wantSharedCalls checks many tokens of a replica that catches up. Their calls would not fit the link one by one.
+func wantSharedCalls(t *testing.T, c *Client, calls *atomic.Int64) {
+	t.Helper()
+	var tokens []*revocation.Claims
+	for i := range 1000 {
+		tokens = append(tokens, rig.AliceClaims(t, fmt.Sprint("good", i)))
+	}
+	calls.Store(0)
+	verdicts := c.CheckBatch(nil, tokens)
+	refused := slices.ContainsFunc(verdicts, func(v revocation.Verdict) bool { return v.Status != revocation.Active })
+	if n := calls.Load(); refused || len(verdicts) != len(tokens) || n > 100 {
+		t.Errorf("CheckBatch: %d verdicts by %d calls, refusals: %t; want none, by 100", len(verdicts), n, refused)
 	}
 }
 

@@ -63,6 +63,8 @@ type (
 		Failure   Failure
 		Renewal   bool // that of the Probe
 	}
+	// Reached says that a node with a quorum has answered a call outside the session.
+	Reached struct{}
 	// Move asks for a session with this node at once.
 	Move struct{ Addr string }
 )
@@ -112,6 +114,7 @@ func (Heard) event()    {}
 func (Copied) event()   {}
 func (Ended) event()    {}
 func (Probed) event()   {}
+func (Reached) event()  {}
 func (Move) event()     {}
 
 func (Dial) action()         {}

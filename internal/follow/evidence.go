@@ -10,6 +10,8 @@ const (
 	// passed by the end of a lease. Both grow by the round trips of a new connection.
 	searchTime    = 1500 * time.Millisecond
 	minSearchTime = 300 * time.Millisecond
+	// shortBacklog is the time of a download for which checks rather wait.
+	shortBacklog = 500 * time.Millisecond
 )
 
 // CutOff reports whether the replica has failed to reach a quorum through any of its addresses, and waits no more.
@@ -30,7 +32,7 @@ func (l *Link) Unanswered() bool {
 
 // CatchingUp reports whether the replica hears from its node, and lacks too many records to get a lease soon.
 func (l *Link) CatchingUp() bool {
-	return l.renewal.overdue && (l.isDownloading() || l.answerIsQueued())
+	return l.renewal.backlog >= shortBacklog && (l.isDownloading() || l.answerIsQueued())
 }
 
 func (l *Link) hasSearched(least time.Duration) bool {
@@ -88,12 +90,12 @@ func (l *Link) hasNewBytes(e Tick) bool {
 	if l.now.Peer.Outdated || l.mayBeOverloaded() {
 		return false
 	}
-	return l.session.served && (e.Reading || l.now.Mono-l.session.Heard <= e.Waited)
+	return l.session.served && l.now.Mono-l.session.Heard <= e.Waited
 }
 
 // dropEvidence begins the wait for the renewal anew.
 func (l *Link) dropEvidence() {
-	l.renewal.waited, l.renewal.searched = 0, 0
+	l.renewal.waited, l.renewal.searched, l.renewal.backlog = 0, 0, 0
 	if l.now.Unproven > 0 {
 		clear(l.outage.refused)
 	}

@@ -139,7 +139,7 @@ func TestBacklogIsNoEvidence(t *testing.T) {
 		expect(t, "the others are asked", s.take("Ask") != "", !named)
 
 		s.speaks = false
-		expect(t, "the silence until it is no longer CatchingUp", s.when(func() bool { return !s.CatchingUp() }), 1300*ms)
+		expect(t, "the silence that ends CatchingUp", s.when(func() bool { return !s.CatchingUp() }), 1300*ms)
 	}
 }
 
@@ -147,8 +147,9 @@ func TestBacklogIsNoEvidence(t *testing.T) {
 func TestPartOfMessageIsNoSilence(t *testing.T) {
 	s := leased(t, 1)
 	s.reading, s.now.Unleveled = true, time.Hour
-	s.pass(3500 * ms)
+	s.pass(20 * sec)
 	expect(t, "evidence", s.hasEvidence(), false)
+	expect(t, "the end of the session", s.take("Drop"), "")
 }
 
 // An outage ends with any sign of a quorum, even before the replica has its lease back.
@@ -156,7 +157,8 @@ func TestSignOfQuorumEndsOutage(t *testing.T) {
 	for name, sign := range map[string]func(*script){
 		"another node has one":   func(s *script) { s.answerSearch("b", sec, ms) },
 		"its node has one":       func(s *script) { s.lagging, s.now.Peer.Lag = true, sec; s.hear() },
-		"its node names records": func(s *script) { s.lagging, s.now.Peer.Lag, s.now.Behind = true, Never, true; s.hear() },
+		"its node names records": func(s *script) { s.now.Peer.Lag, s.now.Behind = Never, true; s.download(beat) },
+		"a lookup succeeds":      func(s *script) { s.step(Reached{}) },
 		"its node sends bytes":   func(s *script) { s.now.Peer.Lag, s.now.Unleveled = Never, 3*sec; s.download(beat) },
 	} {
 		s := inOutage(t, 3)
@@ -166,8 +168,11 @@ func TestSignOfQuorumEndsOutage(t *testing.T) {
 
 	for name, noSign := range map[string]func(*script){
 		"another node has none": func(s *script) { s.answerSearch("b", sec+ms, ms) },
-		"its node has none":     func(s *script) { s.now.Peer.Lag = sec + ms; s.speaks, s.lagging = true, true; s.pass(sec) },
-		"its node is outdated":  func(s *script) { s.now.Peer.Outdated, s.now.Unleveled = true, 3*sec; s.download(beat) },
+		"its node has none":     func(s *script) { s.now.Peer.Lag = sec + ms; s.download(sec) },
+		"its node is outdated": func(s *script) {
+			s.now.Peer.Outdated, s.now.Unleveled = true, 3*sec
+			s.download(beat)
+		},
 		"a new session": func(s *script) {
 			s.step(Move{Addr: "b"})
 			s.now.Unleveled = time.Hour
@@ -210,7 +215,9 @@ func TestCatchingUpNeedsBacklog(t *testing.T) {
 	} {
 		s := leased(t, 1)
 		s.speaks, s.lagging, s.now.Behind, s.now.Unleveled = true, test.overdue, test.behind, test.unleveled
-		s.pass(2 * sec)
+		s.pass(1750 * ms)
+		expect(t, name+": CatchingUp after a short download", s.CatchingUp(), false)
+		s.pass(beat)
 		expect(t, name+": CatchingUp", s.CatchingUp(), test.want)
 	}
 }
@@ -236,4 +243,19 @@ func TestLateAnswerWithoutBytesIsSilence(t *testing.T) {
 	s.step(Opened{})
 	s.pass(beat)
 	expect(t, "CutOff in an empty session", s.CutOff(), true)
+}
+
+// Refusals count as a search, so a node that comes back without a quorum does not interrupt the outage.
+func TestOutageOutlastsRefusals(t *testing.T) {
+	s := leased(t, 1)
+	s.pass(2 * sec)
+	s.step(Ended{Failure: Failed})
+	for range 5 {
+		s.next("Dial")
+		s.step(Ended{Failure: Failed})
+	}
+	s.next("Dial")
+	s.step(Opened{})
+	s.step(Heard{})
+	expect(t, "CutOff before the first answer", s.CutOff(), true)
 }

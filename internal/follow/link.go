@@ -151,6 +151,8 @@ func (l *Link) Step(now Now, e Event) []Action {
 		} else {
 			l.probed(e)
 		}
+	case Reached:
+		l.renewal.searched = 0
 	case Move:
 		l.move(e.Addr)
 	}
@@ -174,8 +176,9 @@ func (l *Link) tick(e Tick) {
 	if l.session.State == Idle {
 		return
 	}
-	// A start saturates links and processors, so that one message of the copy can take longer than IdleTimeout.
-	if e.Reading && l.now.Loading && l.session.Open() {
+	// A start or a backlog saturates links and processors, so that one message can take longer than IdleTimeout.
+	saturated := l.now.Loading || l.renewal.overdue
+	if e.Reading && saturated && l.session.Open() {
 		l.hear()
 	}
 

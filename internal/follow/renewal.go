@@ -38,6 +38,7 @@ type renewal struct {
 	waited   time.Duration // for the node of the session
 	patience time.Duration // how long that may be before the search begins
 	searched time.Duration // in vain
+	backlog  time.Duration // for which records have been arriving in place of the renewal
 
 	asking   []string      // the addresses of the running probes
 	hasAsked bool          // they, or earlier ones, have opened connections
@@ -91,10 +92,12 @@ func (l *Link) tickRenewal(e Tick) {
 	}
 
 	r.waited += e.Waited
+	if l.isDownloading() || l.answerIsQueued() {
+		r.backlog += e.Waited
+	}
 	switch l.searchState() {
 	case patient, catchingUp:
-	case givenUp: // a health check will take the probes over, and so save its dials
-	case sparing:
+	case sparing, givenUp:
 		r.searched += e.Waited
 	case redialing:
 		r.searched += e.Waited
@@ -125,7 +128,7 @@ const (
 	redialing                     // only a new session can tell where the balancer leads
 	asking                        // it asks the other nodes
 	moving                        // one of them has a quorum
-	givenUp
+	givenUp                       // a health check will take the probes over, and so save its dials
 )
 
 func (l *Link) searchState() searchState {

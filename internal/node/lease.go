@@ -29,9 +29,11 @@ type leases struct {
 	granter view.Granter
 	// cutOffUntil is when the evidence of an outage lapses, unless a tick renews it. It is 0 if there is none.
 	cutOffUntil atomic.Int64
+	catchingUp  atomic.Bool
 
 	// These are guarded by replicator.mu.
-	overdue  time.Duration // for how long the node has run without a renewal that was due
+	overdue  time.Duration // for how long the node has run without a renewal that was due, or a word from a quorum
+	backlog  time.Duration // for how long it has had that word, and no renewal
 	tickedAt time.Duration
 	resigned chan struct{} // not nil while Resign waits
 
@@ -107,8 +109,8 @@ func (n *Node) Standing(ctx context.Context, limit time.Duration) view.Standing 
 	defer cancel()
 	r := n.replicator
 	for read, next := r.beginRead(); next != nil; next = r.readProgressSignal(read) {
-		if n.isCutOff() {
-			return view.CutOff
+		if standing := n.standing(); standing != view.Behind {
+			return standing
 		}
 		select {
 		case <-next:
@@ -128,6 +130,8 @@ func (n *Node) standing() view.Standing {
 		return view.Current
 	case n.isCutOff(), f.Age(0, false) == view.Oldest:
 		return view.CutOff
+	case n.replicator.leases.catchingUp.Load():
+		return view.CatchingUp
 	}
 	return view.Behind
 }
@@ -143,12 +147,13 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 	l := &r.leases
 	switch _, provedAt := r.core.Lease(); {
 	case provedAt > now-renewalDue:
-		l.overdue = 0
+		l.overdue, l.backlog = 0, 0
 	case now-l.tickedAt > view.MaxStall: // it may need new sessions, and gets extra time
-		l.overdue = -outageAfter
+		l.overdue, l.backlog = -outageAfter, 0
 	case !isTick:
 	case r.hearsQuorumLocked(): // it only catches up
 		l.overdue = min(l.overdue, 0)
+		l.backlog += min(now-l.tickedAt, renewalDue)
 	default:
 		l.overdue += min(now-l.tickedAt, renewalDue)
 	}
@@ -160,7 +165,9 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 	if r.hasOutageLocked() {
 		until = l.tickedAt + view.MaxStall
 	}
-	if wasCutOff := l.cutOffUntil.Swap(int64(until)) != 0; until != 0 && !wasCutOff {
+	catchingUp := l.backlog >= outageAfter
+	wasCutOff, wasCatchingUp := l.cutOffUntil.Swap(int64(until)) != 0, l.catchingUp.Swap(catchingUp)
+	if wasCutOff != (until != 0) || wasCatchingUp != catchingUp {
 		r.wakeReadersLocked()
 	}
 }

@@ -206,8 +206,9 @@ func TestNodeThatCatchesUpIsNotCutOff(t *testing.T) {
 			time.Sleep(100 * time.Millisecond) // the rate of the checks
 			count[m.nodes["c"].Standing(t.Context(), 0)]++
 		}
-		if count[view.CutOff] > 0 || count[view.Behind] < 50 || m.nodes["c"].Standing(t.Context(), 0) != view.Current {
-			t.Errorf("the standings are %v, want Behind for over 5 s, never CutOff, and Current at the end", count)
+		last := m.nodes["c"].Standing(t.Context(), 0)
+		if count[view.CutOff] > 0 || count[view.CatchingUp] < 50 || last != view.Current {
+			t.Errorf("the standings are %v, want CatchingUp for 5 s, never CutOff, and Current at the end", count)
 		}
 	})
 }
@@ -232,8 +233,9 @@ func TestPauseVoidsEvidenceOfOutage(t *testing.T) {
 		n := m.nodes["a"]
 		before := n.Standing(t.Context(), 0)
 		paused.shift.Store(int64(2 * time.Second))
-		got := []view.Standing{
-			before, n.Standing(t.Context(), 0), n.Standing(t.Context(), time.Second), n.Standing(t.Context(), time.Minute),
+		got := []view.Standing{before}
+		for _, limit := range []time.Duration{0, time.Second, time.Minute} {
+			got = append(got, n.Standing(t.Context(), limit))
 		}
 		if want := []view.Standing{view.CutOff, view.Behind, view.Behind, view.CutOff}; !slices.Equal(got, want) {
 			t.Errorf("Standing before the pause, after it, and with a short and a long wait = %v, want %v", got, want)

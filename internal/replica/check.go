@@ -148,11 +148,13 @@ const prefetchBatch = 16
 func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claims) []revocation.Verdict {
 	r.wakeUp()
 	standing := r.catchUp(context.Background(), r.Options(), view.MaxReadWait)
+	if standing == view.CatchingUp {
+		return append(dst, r.checkTogether(tokens)...)
+	}
 	var pending [prefetchBatch]revocation.Pending
 	for o := r.Options(); len(tokens) > 0; {
 		s := r.snap.Load()
-		asksNode := s.phase != local || s.filter != nil || standing == view.CatchingUp
-		if asksNode || tokens[0] == nil {
+		if s.phase != local || s.filter != nil || tokens[0] == nil {
 			dst = append(dst, revocation.Verdict{})
 			r.Check(context.Background(), tokens[0], o, &dst[len(dst)-1])
 			tokens = tokens[1:]

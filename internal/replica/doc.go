@@ -36,6 +36,7 @@
 //
 //   - tick, which runs the timers of both state machines ten times a second, or once while no checks come;
 //   - sweep, which evicts expired records;
+//   - while it catches up, one for each call to a node that checks share, and for each token of a CheckBatch;
 //   - renewPolicy, which first builds the table if Open has reached no node;
 //   - a reader and a writer for its session, and one for each probe and DNS lookup of a health check;
 //   - with TLS, one that closes the connections to nodes whose CA has been removed.

@@ -33,6 +33,9 @@ type lookups struct {
 	slots    chan struct{} // a semaphore that limits concurrent lookups
 	resumeAt atomic.Int64  // after a failed lookup, the monotonic time at which lookups resume
 
+	turns  chan struct{} // a semaphore for the calls of CheckAtNode
+	unsent *batch        // the one that checks can still join; guarded by mirror.mu
+
 	hits, calls, refreshes atomic.Uint64 // for Status
 }
 
@@ -143,12 +146,6 @@ func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocat
 	return a.record, a.holding
 }
 
-func (q *filterQuery) addAnswers(answers map[revocation.Fingerprint]answer) {
-	for f, a := range answers {
-		q.addAnswer(f, a)
-	}
-}
-
 func (q *filterQuery) addAnswer(f revocation.Fingerprint, a answer) {
 	q.known[f] = a
 	q.quorum, q.all = min(q.quorum, a.quorum), min(q.all, a.all)
@@ -217,7 +214,9 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 	// A lookup with consistency tokens is neither shared nor cached.
 	if len(q.after) > 0 {
 		answers, err := m.lookUpHits(ctx, q.filter, q.missing, q.after)
-		q.addAnswers(answers)
+		for f, a := range answers {
+			q.addAnswer(f, a)
+		}
 		return err == nil
 	}
 

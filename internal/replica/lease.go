@@ -128,7 +128,7 @@ func (m *mirror) isHeld(addr string) bool {
 	return s != nil && s.addr == addr && m.core.HeldAt() > m.elapsed.Mono()-heldFor
 }
 
-// Resign releases the lease, so that no write waits for it after the process has ended. A sidecar first takes back those
+// Resign releases the lease, so that no write waits for it after the process has ended. A sidecar first recalls those
 // of its libraries. From then on each check makes a fresh read.
 func (m *mirror) Resign() {
 	m.mu.Lock()

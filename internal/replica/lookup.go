@@ -52,7 +52,9 @@ func (m *mirror) lookup(ctx context.Context, req *revokdv1.LookupRequest) (looku
 	var lastResort atomic.Pointer[lookupResult]
 	retries := nodepool.Read
 	retries.HedgeWithin = m.cfg.AskTimeout
-	o := nodepool.Call(ctx, m.pool, retries, func(ctx context.Context, n nodepool.Node, _ func()) (lookupResult, error) {
+	o := nodepool.Call(ctx, m.pool, retries, func(
+		ctx context.Context, n nodepool.Node, _ func(),
+	) (lookupResult, error) {
 		sent := m.elapsed.Mono()
 		m.lookups.calls.Add(1)
 		res, err := replicationService(n).Lookup(ctx, connect.NewRequest(req))

@@ -71,7 +71,7 @@ func (m *mirror) init(ctx context.Context, cfg Config, w *watch) error {
 	m.changed.L = &m.mu
 	m.initGranter()
 	m.clock, m.elapsed, m.tickNow = cfg.Nodes.Clock, clock.NewElapsed(cfg.Nodes.Clock), wake.New()
-	m.lookups.slots = make(chan struct{}, maxConcurrentLookups)
+	m.lookups.slots, m.lookups.turns = make(chan struct{}, maxConcurrentLookups), make(chan struct{}, maxBatchCalls)
 	m.openedAt = m.clock.Mono()
 	m.logged.quietUntil = m.openedAt + startupGrace
 

@@ -19,12 +19,20 @@ type FreshRead struct {
 	limit    time.Duration // of each wait
 }
 
-// The limits of a check's wait for a quorum. Proxies commonly give up after a second, and then refuse a good token, or
-// on a route that fails open accept any. A library would take a longer silence for an outage.
-const (
-	proxyReadWait   = 750 * time.Millisecond
-	libraryReadWait = 400 * time.Millisecond
-)
+// Each makes the count checks of one call. Those that have to ask a node run concurrently, with copies of r.
+func (r *FreshRead) Each(count int, check func(i int, read *FreshRead)) {
+	for i := range count {
+		if r.standing == view.CatchingUp {
+			view.Together(count-i, func(j int) { check(i+j, new(*r)) })
+			return
+		}
+		check(i, r)
+	}
+}
+
+// proxyReadWait limits the wait of a proxy's check. Proxies commonly give up after a second, and then refuse a good
+// token, or on a route that fails open accept any.
+const proxyReadWait = 750 * time.Millisecond
 
 // awaitStanding waits until the replica has every write that returned before the call, unless req asks for less or for
 // a fresh read. With a lease that takes no time.

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,7 +17,7 @@ type unleasedReplica struct {
 	*racingReplica
 	standing view.Standing
 	atNode   revocation.Status // Unknown: no node answers
-	asked    int
+	asked    atomic.Int64
 }
 
 func newUnleased(t *testing.T, standing view.Standing, atNode revocation.Status) (*unleasedReplica, *Checker) {
@@ -33,10 +34,16 @@ func newUnleased(t *testing.T, standing view.Standing, atNode revocation.Status)
 func (r *unleasedReplica) Standing(context.Context, time.Duration) view.Standing { return r.standing }
 func (r *unleasedReplica) Narrowed(*revocation.Claims) bool                      { return false }
 
+func (r *unleasedReplica) CheckAfter(
+	_ context.Context, c *revocation.Claims, _ Freshness, _ []string,
+) revocation.Verdict {
+	return r.table.Check(c, syncNow)
+}
+
 func (r *unleasedReplica) CheckAtNode(
 	context.Context, time.Duration, *revocation.Claims, Freshness, []string,
 ) (revocation.Verdict, bool) {
-	r.asked++
+	r.asked.Add(1)
 	return revocation.Verdict{Status: r.atNode}, r.atNode != revocation.Unknown
 }
 
@@ -46,7 +53,7 @@ func TestSyncAnswersFromMemoryOnlyInOutage(t *testing.T) {
 	type outcome struct {
 		status                   Status
 		cached, noQuorum, behind bool
-		asked                    int
+		asked                    int64
 	}
 	for name, test := range map[string]struct {
 		standing view.Standing
@@ -58,16 +65,21 @@ func TestSyncAnswersFromMemoryOnlyInOutage(t *testing.T) {
 		"behind":          {view.Behind, revocation.Revoked, outcome{Unknown, false, true, true, 0}},
 		"active at node":  {view.CatchingUp, revocation.Active, outcome{Active, false, false, false, 2}},
 		"revoked at node": {view.CatchingUp, revocation.Revoked, outcome{Revoked, false, false, false, 2}},
-		"no node answers": {view.CatchingUp, revocation.Unknown, outcome{Unknown, false, true, true, 1}},
+		"no node answers": {view.CatchingUp, revocation.Unknown, outcome{Unknown, false, true, true, 2}},
 	} {
 		r, c := newUnleased(t, test.standing, test.atNode)
 		s := c.Sync(t.Context(), Cursor{}, nil, []VerifiedToken{token, token})
 		last := s.Results[1]
-		if got := (outcome{last.Status, last.Validity.For != 0, s.NoQuorum, s.Behind, r.asked}); got != test.want {
+		got := outcome{last.Status, last.Validity.For != 0, s.NoQuorum, s.Behind, r.asked.Load()}
+		if got != test.want {
 			t.Errorf("%s: Sync = %+v, want %+v", name, got, test.want)
 		}
-		if poll := c.Sync(t.Context(), Cursor{}, nil, nil); poll.Behind == test.standing.Answers() {
+		if poll := c.Sync(t.Context(), s.Cursor, nil, nil); poll.Behind == test.standing.Answers() {
 			t.Errorf("%s: a poll has Behind = %t", name, poll.Behind)
+		}
+		next := c.Sync(t.Context(), s.Cursor, nil, []VerifiedToken{token})
+		if keeps := len(next.ChangedSlots) == 0; keeps != test.standing.Answers() {
+			t.Errorf("%s: the changes are %v; want all verdicts void unless memory may answer", name, next.ChangedSlots)
 		}
 	}
 }

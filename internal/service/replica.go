@@ -15,10 +15,10 @@ import (
 type Replica interface {
 	// CheckAfter checks verified claims. It first waits for the writes that the consistency tokens in after name.
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
-	// CheckAtNode is CheckAfter for the standing [view.CatchingUp]. It reports whether a node has answered within limit.
+	// CheckAtNode is CheckAfter for the standing [view.CatchingUp]. ok is false if no node answers within limit.
 	CheckAtNode(
 		ctx context.Context, limit time.Duration, c *revocation.Claims, f Freshness, after []string,
-	) (revocation.Verdict, bool)
+	) (v revocation.Verdict, ok bool)
 	// Wall returns the wall clock in Unix milliseconds. If trusted is false, that clock may have jumped, and the time
 	// from Now may be the correct one.
 	Wall() (ms int64, trusted bool)

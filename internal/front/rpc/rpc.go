@@ -112,13 +112,16 @@ func (f *Front) checkBatch(
 	results := make([]*pb.CheckResult, len(m.GetItems()))
 	// Wait for the writes that the header Revokd-After names, once for the whole batch.
 	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter])
-	var read service.FreshRead
-	for i, item := range m.GetItems() {
-		answer, err := f.checkOne(ctx, r, item, !held, &read)
+	errs := make([]error, len(results))
+	new(service.FreshRead).Each(len(results), func(i int, read *service.FreshRead) {
+		results[i] = new(pb.CheckResult)
+		results[i].Response, errs[i] = f.checkOne(ctx, r, m.GetItems()[i], !held, read)
+	})
+	for i, err := range errs {
 		if err != nil && ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		results[i] = &pb.CheckResult{Response: answer, Error: f.itemError(err, r)}
+		results[i].Error = f.itemError(err, r)
 	}
 	return &pb.CheckBatchResponse{Results: results}, nil
 }

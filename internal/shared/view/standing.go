@@ -2,6 +2,7 @@ package view
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
@@ -18,7 +19,8 @@ const (
 	CutOff
 	// Behind: the replica may lack a write, and has no such evidence.
 	Behind
-	// CatchingUp is Behind for a client whose node answers. The check can ask that node.
+	// CatchingUp is Behind for a replica that has been receiving a backlog for a while. A fresh read would wait for all
+	// of it, so a client asks a node instead, and other checks are Unknown at once.
 	CatchingUp
 )
 
@@ -50,4 +52,20 @@ const MaxStall = time.Second
 // The holder of a token cannot end the read by hanging up.
 func ReadContext(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), max(clock.Half(ctx, limit), minReadWait))
+}
+
+// maxTogether is the number of checks whose lookups fill the calls that a client makes at a time.
+const maxTogether = 256
+
+// Together makes count checks concurrently, for a replica that asks a node about each, and waits for them.
+func Together(count int, check func(i int)) {
+	var workers sync.WaitGroup
+	for first := range min(count, maxTogether) {
+		workers.Go(func() {
+			for i := first; i < count; i += maxTogether {
+				check(i)
+			}
+		})
+	}
+	workers.Wait()
 }

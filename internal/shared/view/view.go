@@ -3,7 +3,7 @@
 // [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of the header Revokd-After, and
 // waits for the writes that they name. [LateTokens] reports a fault of the issuer.
 //
-// A replica that is staler than the caller allows never gives an Active verdict. The package starts no goroutine. A
+// A replica that is staler than the caller allows never gives an Active verdict. Only [Together] starts goroutines. A
 // Store may be used only under the lock of the state machine, and its zero value is not usable. A Freshness is
 // immutable, and its zero value means that the replica has never caught up.
 package view

@@ -1,4 +1,4 @@
-import { NEVER, now, since, type Time } from './clock.js';
+import { add, NEVER, now, since, type Time } from './clock.js';
 import { hasQuorum, type Sync } from './protocol.js';
 import { type Cancel, timer } from './timers.js';
 import type { Address } from './url.js';
@@ -7,7 +7,7 @@ import type { Address } from './url.js';
 const SILENT_MS = 1000;
 
 /** and the process has asked in vain for so long in all: one that has just woken needs new handshakes first. */
-const VAIN_MS = 2000;
+export const VAIN_MS = 2000;
 
 /** The nodes may have come back while the process stood still, or did not ask, for longer than this. */
 const GAP_MS = 1000;
@@ -17,6 +17,12 @@ const LIFE_MS = 4000;
 
 /** Silence is counted in slices, and a stall uses up only one. */
 const SLICE_MS = 100;
+
+/** A lease wanes when it has become so much shorter. A node renews its own every 250 ms. */
+const WANING_MS = 400;
+
+/** A poll that has taken longer says more about this process than about the lease. */
+const TIMELY_MS = 1300;
 
 /** One request to one address. */
 export interface Attempt {
@@ -37,10 +43,16 @@ export class Evidence {
   private readonly down = new Map<Address, Time>();
   /** When the process last ran and was asking. */
   private asked = NEVER;
+  /** Since when it has done so without a gap. */
+  private awake = NEVER;
   /** For how long it has run and asked in vain. */
   private vainMs = 0;
   /** When a node last showed that there is no outage. Attempts compare its identity. */
   private ended = NEVER;
+  /** The most that a lease had left when it arrived, since one last waned. */
+  private usualMs = 0;
+  /** Until then, a quorum may be only the rest of a lease that the nodes cannot renew. */
+  private wanesUntil = NEVER;
 
   constructor(private readonly addresses: () => readonly Address[]) {}
 
@@ -50,12 +62,38 @@ export class Evidence {
     return this.addresses().every((address) => since(this.down.get(address) ?? NEVER, began) <= LIFE_MS);
   }
 
-  take(sync: Sync): void {
-    if (hasQuorum(sync) || sync.behind) this.end();
+  take(sync: Sync, address: Address): void {
+    const isNews = this.down.has(address) || !this.wanes(now());
+    if (sync.behind || (hasQuorum(sync) && isNews)) this.end();
+  }
+
+  /** Takes the lease in the answer to a poll. If it begins to wane, the caller must ask the other addresses. */
+  takeLease({ cluster, leaseMs }: Sync, sent: Time): 'wanes' | undefined {
+    const at = now();
+    const tookMs = since(sent, at);
+    // The leases of a sidecar vary too much.
+    if (!cluster || leaseMs === 0 || tookMs > TIMELY_MS) return undefined;
+    const leftMs = leaseMs - tookMs;
+    if (this.wanes(at)) {
+      const isRenewed = since(this.wanesUntil, at) + leftMs > 0;
+      if (!isRenewed) return undefined;
+      this.end();
+    }
+    if (leftMs >= this.usualMs - WANING_MS) {
+      this.usualMs = Math.max(this.usualMs, leftMs);
+      return undefined;
+    }
+    this.noteAsking();
+    // The time that the lease has lost was spent in vain, as far as the process ran.
+    this.vainMs = Math.min(this.usualMs - leftMs, since(this.awake, at), VAIN_MS - SILENT_MS);
+    this.usualMs = leftMs;
+    this.wanesUntil = add(at, leftMs + WANING_MS);
+    return 'wanes';
   }
 
   end(): void {
     this.forget();
+    this.wanesUntil = NEVER;
     this.ended = now();
   }
 
@@ -65,6 +103,7 @@ export class Evidence {
    */
   attempt(address: Address, holdMs: number, spentMs = 0): Attempt {
     let last = this.noteAsking();
+    const { awake } = this;
     let { ended, vainMs } = this;
     let callMs = spentMs;
     let silentMs = -holdMs;
@@ -93,7 +132,10 @@ export class Evidence {
       silentMs += sliceMs;
       ({ ended } = this);
       last = at;
-      if (!spoiled) this.noteSilence(address, silentMs, vainMs, at);
+      if (!spoiled) {
+        this.awake = awake; // A slice of a long poll is no gap.
+        this.noteSilence(address, silentMs, vainMs, at);
+      }
       wait();
     };
     wait();
@@ -115,6 +157,10 @@ export class Evidence {
     };
   }
 
+  private wanes(at: Time): boolean {
+    return since(this.wanesUntil, at) < 0;
+  }
+
   private noteSilence(address: Address, silentMs: number, vainMs: number, at: Time): void {
     this.vainMs = Math.max(this.vainMs, vainMs);
     if (silentMs >= SILENT_MS && this.vainMs >= VAIN_MS) this.down.set(address, at);
@@ -122,7 +168,10 @@ export class Evidence {
 
   private noteAsking(): Time {
     const at = now();
-    if (since(this.asked, at) > GAP_MS) this.forget();
+    if (since(this.asked, at) > GAP_MS) {
+      this.forget();
+      this.awake = at;
+    }
     return (this.asked = at);
   }
 

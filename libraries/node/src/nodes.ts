@@ -1,7 +1,7 @@
 import { now, since, type Time } from './clock.js';
 import type { Cluster } from './cluster.js';
-import { type Attempt, Evidence } from './evidence.js';
-import { isObject, text, withKeylessHeader } from './protocol.js';
+import { type Attempt, Evidence, VAIN_MS } from './evidence.js';
+import { hasQuorum, isObject, readSync, text, withKeylessHeader } from './protocol.js';
 import { isNotImitated } from './stand-in.js';
 import { type Cancel, timeout, timer } from './timers.js';
 import type { Post, Reply, Transport } from './transport.js';
@@ -226,6 +226,19 @@ export class Nodes {
       let deadline = timeout(tour.timeoutMs, expire, background, waitMs);
       next(began);
     });
+  }
+
+  /** Asks all addresses but one, side by side and only for the evidence. */
+  probeOthers(own: Address): void {
+    const read = (reply: Reply, _: Time, address: Address): void => {
+      const sync = readSync(reply, 0);
+      this.evidence.take(sync, address);
+      if (!hasQuorum(sync)) throw new Error('the node reaches no quorum');
+    };
+    const probe = { path: '/v1/sync', body: '{}', background: true, gathers: true, read };
+    for (const only of this.all()) {
+      if (only !== own) this.call({ ...probe, only, timeoutMs: VAIN_MS, patienceMs: VAIN_MS }).catch(() => undefined);
+    }
   }
 
   /** Returns the addresses that a call tries. */

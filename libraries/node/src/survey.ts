@@ -84,7 +84,7 @@ export class Survey {
         patienceMs: timeoutMs,
         read: (reply, sent) => {
           const sync = readSync(reply, 0);
-          this.core.nodes.evidence.take(sync);
+          this.core.nodes.evidence.take(sync, only);
           return isHealthy(sync) ? now().mono - sent.mono : Infinity;
         },
       })

@@ -27,6 +27,11 @@ export function suspend(ms) {
   clocks.wall += ms;
 }
 
+/** Returns the members of a node that has just renewed its own lease for the last time. */
+export function waning() {
+  return { renewedAt: clocks.timers };
+}
+
 /** Lets the process run for so long, or until `done` says so. */
 export async function run(ms, done = () => false) {
   for (const end = clocks.timers + ms; ; ) {
@@ -52,15 +57,17 @@ export async function timed(promise) {
 /**
  * A node's `mode` is one of: healthy, behind, no_quorum, not_ready, refusing, silent. `delayMs` is its round trip, and
  * `members` are added to its answers. It holds a poll for the whole `wait_ms`, unless that asks for a first lease.
+ * From `renewedAt` on it renews its own lease no more, so that the leases it grants wane, and then it has no quorum.
  */
 function simulatedNode(run) {
   const node = { run, mode: 'healthy', delayMs: 1, verdict: 'active', members: {}, calls: [], released: [] };
   node.hangUps = 0;
   const hangUp = () => node.hangUps++;
   const granted = new Set();
+  const leftMs = () => 2500 - Math.max(0, clocks.timers - (node.renewedAt ?? Infinity));
   const answer = ({ path, lease }, call, heldMs) => {
     if (path !== '/v1/sync') return { outcome: 'OUTCOME_REVOKED' };
-    const { mode } = node;
+    const mode = node.mode === 'healthy' && leftMs() <= 0 ? 'no_quorum' : node.mode;
     const cause = node.verdict === 'active' && { behind: 'unanswered', not_ready: 'not_ready' }[mode];
     const verdict = cause ? { verdict: 'unknown', cause } : { verdict: node.verdict, keep_ms: 300_000, slots: [1] };
     const grants = mode === 'healthy' && lease && call.run === node.run;
@@ -73,7 +80,7 @@ function simulatedNode(run) {
       holds: true,
       no_quorum: mode === 'behind' || mode === 'no_quorum',
       behind: mode === 'behind',
-      lease_ms: grants ? heldMs + 2500 : 0,
+      lease_ms: grants ? heldMs + leftMs() : 0,
       answers: call.tokens?.map(() => verdict),
       ...node.members,
     };
@@ -83,7 +90,8 @@ function simulatedNode(run) {
     node.calls.push({ ...call, lease: post.lease, reconnects: post.reconnects });
     if (post.release) node.released.push(post.release);
     const holds = call.run === node.run && node.mode !== 'refusing' && (!post.lease || granted.has(post.lease));
-    const heldMs = holds ? Math.min(call.wait_ms ?? 0, node.mode === 'healthy' ? 1000 : 250) : 0;
+    const mostMs = node.mode === 'healthy' && leftMs() > 200 ? Math.floor(leftMs() / 2) : 250;
+    const heldMs = holds ? Math.min(call.wait_ms ?? 0, mostMs) : 0;
     const respond = () => {
       if (node.mode === 'silent') return;
       const body = JSON.stringify(answer(post, call, heldMs));

@@ -1,7 +1,7 @@
 // Memory counts only under a lease, or on evidence of an outage. All times here are simulated.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pause, run, simulate, suspend, timed, TOKEN } from '../simulation.js';
+import { pause, run, simulate, suspend, timed, TOKEN, waning } from '../simulation.js';
 
 const { Evidence } = await import(new URL('evidence.js', import.meta.resolve('revokd')));
 const { now } = await import(new URL('clock.js', import.meta.resolve('revokd')));
@@ -24,7 +24,7 @@ test('evidence needs every address, and ends with an answer that has a quorum or
     assert.equal(holds(), false);
     evidence.attempt('b', 0).fail();
     assert.equal(holds(), true);
-    evidence.take(sync);
+    evidence.take(sync, 'a');
     assert.equal(holds(), want, JSON.stringify(sync));
   }
 });
@@ -223,6 +223,91 @@ for (const mode of ['refusing', 'silent', 'no_quorum', 'not_ready']) {
     assert.equal(await verdicts(20_000), 'active');
   });
 }
+
+/** Returns a client of a cluster, so long after the beginning of a poll. */
+async function inCluster(t, count, ms = 0) {
+  const simulation = await simulate(t, { count, timeoutMs: 20 });
+  simulation.set({ members: { cluster: true } });
+  await run(2000 + ms);
+  return simulation;
+}
+
+test('the follower has the evidence when the lease of a node that has lost the majority ends', async (t) => {
+  for (const [count, silent] of [[3, [1, 2]], [3, [0, 2]], [5, [2, 3, 4]]]) {
+    for (let ms = 0; ms < 1000; ms += 100) {
+      const { revokd, nodes, set } = await inCluster(t, count, ms);
+      set(waning());
+      for (const i of silent) nodes[i].mode = 'silent';
+      const checks = [];
+      for (let i = 0; i < 80; i++) {
+        checks.push(revokd.check(TOKEN), revokd.check(`new.${i}.sig`));
+        await run(50);
+      }
+      const { value } = await timed(Promise.all(checks));
+      assert.deepEqual(value.filter(({ verdict }) => verdict !== 'active'), [], `${silent} after ${ms} ms`);
+    }
+  }
+});
+
+test('a waning lease is no evidence beside a node that is healthy or behind', async (t) => {
+  for (const mode of ['healthy', 'behind']) {
+    const { revokd, nodes } = await inCluster(t, 3);
+    Object.assign(nodes[0], waning());
+    Object.assign(nodes[1], { mode, delayMs: 600 });
+    nodes[2].mode = 'silent';
+    let held = false;
+    await run(6000, () => (held = revokd.real.nodes.evidence.holds(now())));
+    assert.equal(held, false, mode);
+  }
+});
+
+test('a renewal or a pause ends what a waning lease has begun', async (t) => {
+  for (const interrupt of [(node) => ((node.renewedAt = undefined), run(1000)), () => pause(1101)]) {
+    const { revokd, node, set } = await inCluster(t, 3);
+    set({ mode: 'refusing' });
+    Object.assign(node, { mode: 'healthy', ...waning() });
+    await run(1100);
+    await interrupt(node);
+    const { nodes } = revokd.real;
+    nodes.evidence.attempt(nodes.current(), 0).fail();
+    assert.equal(nodes.evidence.holds(now()), false);
+  }
+});
+
+test('the time that a lease has lost counts toward the two seconds, unless the process stood still', async () => {
+  for (const [pass, ms] of [[run, 1000], [pause, 2000]]) {
+    const { evidence, holds } = evidenceFor('a');
+    const poll = evidence.attempt('a', 1000);
+    evidence.takeLease({ cluster: true, leaseMs: 2500 }, now());
+    await pass(1200);
+    poll.stop();
+    evidence.takeLease({ cluster: true, leaseMs: 1300 }, now());
+    const probe = evidence.attempt('a', 0);
+    await run(ms - 1);
+    assert.equal(holds(), false);
+    await run(1);
+    assert.equal(holds(), true);
+    probe.stop();
+  }
+});
+
+test('only the lease of a cluster that becomes shorter wanes, and not in a late answer', () => {
+  for (const [cluster, tookMs, leases, want] of [
+    [true, 0, [2500, 2250, 2100, 2500, 0], 0],
+    [true, 300, [2000, 1750, 2000], 0],
+    [false, 0, [2500, 1250], 0],
+    [true, 1301, [3500, 2500], 0],
+    [true, 1000, [3500, 3099, 3099, 3099, 3099], 1],
+  ]) {
+    const { evidence } = evidenceFor('a', 'b');
+    const results = leases.map((leaseMs) => {
+      const sent = now();
+      pause(tookMs);
+      return evidence.takeLease({ cluster, leaseMs }, sent);
+    });
+    assert.equal(results.filter(Boolean).length, want, leases.join());
+  }
+});
 
 test('without a follower, a probe gathers the evidence that short checks cannot', async (t) => {
   const { revokd, set, verdicts } = await simulate(t, { follower: false, timeoutMs: 100 });

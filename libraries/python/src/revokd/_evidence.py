@@ -18,6 +18,8 @@ SILENT = 1.0  # seconds that one attempt must have had
 IN_VAIN = 2.0  # seconds of asking before silence counts, because a process that wakes up needs new handshakes
 _STILL = 1.0  # seconds without running or asking, after which the nodes may have come back unnoticed
 _WANTED = 10.0  # seconds for which an inquiry goes on after the latest call that has needed it
+_WANING = 0.4  # seconds by which a lease must have become shorter. A node renews its own every 0.25 s.
+_TIMELY = 1.3  # seconds. A poll that has taken longer says more about this process than about the lease.
 _STARVED = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)  # These say nothing about a node.
 
 _Finding = Literal["failed", "silent", "no_quorum"]
@@ -46,7 +48,10 @@ class Evidence:
         self._findings: dict[int, _Finding] = {}
         self._in_vain = [0.0 for _ in nodes.addresses]  # seconds in which the process ran
         self._asked = NEVER  # when it was last seen running and asking
+        self._awake = self._seen = NEVER  # the beginning and the end of its latest attempts without a gap
         self._turn, self._ended = 0, NEVER  # how often the evidence has ended, and when last
+        self._usual = 0.0  # the most that a lease had left when it arrived, since one last waned
+        self._wanes_until = NEVER  # Until then, a quorum may be only the rest of a lease that the nodes cannot renew.
         self._wanted_until = NEVER
         self._running = False
         self._pid: int | None = getpid()  # gevent's threads live on in a forked child.
@@ -64,7 +69,8 @@ class Evidence:
     def end(self) -> None:
         with self._lock:
             self._clear_locked()
-            self._turn, self._ended, self._wanted_until = self._turn + 1, _clock.now(), NEVER
+            self._turn, self._ended = self._turn + 1, _clock.now()
+            self._wanted_until = self._wanes_until = NEVER
 
     def close(self) -> None:
         self._pid = None
@@ -73,12 +79,48 @@ class Evidence:
         return Attempt(node, held, self._turn, _clock.now(), clock, clock.now())
 
     def answered(self, attempt: Attempt, answer: Answer) -> None:
-        if answer.quorum or answer.behind:
-            self.end()
-        else:
+        self._note_awake(attempt)
+        if not (answer.quorum or answer.behind):
             self._note(attempt, "no_quorum")
+            return
+        now = _clock.now()
+        took = now - attempt.sent
+        tells = answer.cluster and answer.lease > 0 and took <= _TIMELY  # The leases of a sidecar vary too much.
+        renewed = tells and attempt.sent + answer.lease > self._wanes_until
+        with self._lock:
+            news = now >= self._wanes_until or attempt.node in self._findings
+        if answer.behind or renewed or news:
+            self.end()
+            if tells:
+                self._take_lease(answer.lease - took)
+
+    def _take_lease(self, left: float) -> None:
+        """A lease that wanes begins an inquiry, so that there can be evidence by its end."""
+        with self._lock:
+            if left >= self._usual - _WANING:
+                self._usual = max(self._usual, left)
+                return
+            self._asked = _clock.now()
+            # The time that the lease has lost was spent in vain, as far as the process ran.
+            lost = min(self._usual - left, self._asked - self._awake, IN_VAIN - SILENT)
+            self._in_vain = [lost] * len(self._in_vain)
+            self._usual, self._wanes_until = left, self._asked + left + _WANING
+        self.inquire()
+
+    def _note_awake(self, attempt: Attempt) -> None:
+        ran = max(attempt.clock.now() - attempt.began, _TIMELY - _STILL)  # A poll that is held has no slices.
+        with self._lock:
+            now = _clock.now()
+            if now - attempt.sent - ran > _STILL:
+                self._awake = now
+            elif attempt.sent - self._seen > _STILL:
+                self._awake = attempt.sent
+            else:
+                self._awake = min(self._awake, attempt.sent)
+            self._seen = now
 
     def failed(self, attempt: Attempt, error: OSError) -> None:
+        self._note_awake(attempt)
         if error.errno not in _STARVED:
             self._note(attempt, "silent" if isinstance(error, TimeoutError) else "failed")
 

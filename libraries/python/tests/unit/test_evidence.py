@@ -390,12 +390,12 @@ def test_a_probe_needs_a_new_connection_at_first_and_behind_a_balancer(wire, cou
     assert wire.dropped == [0] * new
 
 
-def inquire(wire, monkeypatch, takes=math.inf, step=lambda: None):
+def inquire(wire, monkeypatch, takes=math.inf, step=lambda: None, answering=()):
     """Runs the inquiry to its end. Returns when and where probes began, and the times at which it had evidence."""
 
     def start(_, node):
         probes.append((round(wire.running - began), node))
-        end = wire.running + min(takes, 2)
+        end = wire.running + (0 if node in answering else min(takes, 2))
         return SimpleNamespace(is_alive=lambda: wire.running <= end)
 
     def sleep(_):
@@ -437,6 +437,88 @@ def test_a_follower_has_the_evidence_before_its_lease_ends(wire, monkeypatch, ti
     nodes[1].meanwhile = lambda: found.extend(inquire(wire, monkeypatch)[1])
     wire.poll()
     assert wire.calls[0].timeout + found[0] < lease_end
+
+
+def grant(wire, *leases, takes=1.0, cluster=True):
+    """Lets the first node answer a poll with each of these leases."""
+    for lease_ms in leases:
+        vars(wire.nodes[0]).update(takes=takes, says={"cluster": cluster, "lease_ms": lease_ms})
+        wire.poll()
+    vars(wire.nodes[0]).update(takes=0.0, says={"cluster": cluster})
+
+
+@pytest.mark.parametrize(
+    ("leases", "takes", "cluster", "wanes"),
+    [
+        ([2500, 2250, 2125, 2500, 0], 0, True, False),
+        ([2000, 1750, 2000], 0.25, True, False),
+        ([2500, 1250], 0, False, False),
+        ([3500, 3000], 1, True, True),
+    ],
+)
+def test_only_the_lease_of_a_cluster_that_becomes_shorter_wanes(wire, leases, takes, cluster, wanes):
+    wire.open()
+    grant(wire, *leases, takes=takes, cluster=cluster)
+    assert wire.evidence.inquiring() == wanes
+
+
+@pytest.mark.parametrize(("before", "seconds"), [("silent poll", 1), ("stall", 2), ("stalled poll", 2)])
+def test_the_time_that_a_lease_has_lost_counts_unless_the_process_stood_still(wire, monkeypatch, before, seconds):
+    wire.open(2)
+    grant(wire, 3500)
+    if before == "stall":
+        stand_still(wire, 1.5)
+    else:
+        time_out(wire, 1, 1.25, 1, meanwhile=lambda: stand_still(wire, 1.5 * (before == "stalled poll")))
+    grant(wire, 1000, takes=0)
+    assert inquire(wire, monkeypatch)[1][0] == seconds
+
+
+def test_a_lease_that_a_stall_has_shortened_does_not_wane(wire):
+    (node,) = wire.open()
+    grant(wire, 3500)
+    node.meanwhile = lambda: stand_still(wire, 1.375)
+    grant(wire, 2500, takes=0)
+    assert not wire.evidence.inquiring()
+
+
+@pytest.mark.parametrize(
+    ("event", "holds"),
+    [
+        ("nothing", True),
+        ("shorter lease", True),
+        ("new token", True),
+        ("renewal", False),
+        ("stall", False),
+        ("quorum", False),
+        ("behind", False),
+    ],
+)
+def test_the_silence_of_the_others_counts_while_a_lease_wanes(wire, monkeypatch, event, holds):
+    def probe(node, says):
+        nodes[node].says = says
+        wire.process._probe(node)
+
+    def step():
+        if wire.running == 3.25:  # before the end of the lease
+            events[event]()
+            probe(0, NO_QUORUM)
+            found.append(wire.evidence.holds())
+
+    events = {
+        "nothing": lambda: None,
+        "shorter lease": lambda: grant(wire, 250, takes=0),
+        "new token": lambda: wire.check("a.2.s"),
+        "renewal": lambda: grant(wire, 2500, takes=0),
+        "stall": lambda: stand_still(wire, 1.25),
+        "quorum": lambda: probe(1, {}),
+        "behind": lambda: probe(1, BEHIND),
+    }
+    nodes, found = wire.open(3, timeout=0.001), []
+    grant(wire, 3500, 2500)
+    assert wire.evidence.inquiring()
+    inquire(wire, monkeypatch, step=step, answering=[0])
+    assert found == [holds]
 
 
 def test_an_inquiry_begins_anew_after_a_stall(wire, monkeypatch):

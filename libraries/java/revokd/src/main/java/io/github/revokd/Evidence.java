@@ -14,14 +14,19 @@ final class Evidence {
     static final long SILENCE = 1000; // for which one attempt must have waited, beyond the time for which it is held
     static final long IN_VAIN = 2000; // and all attempts together, because a far node needs handshakes
     static final long GAP = 1000; // without asking, after which the nodes may be back
+    private static final long WANING = 400; // by which a lease must have become shorter. A node renews its own in 250.
+    private static final long TIMELY = 1300; // A longer poll says more about this process than about the lease.
 
     private final Nodes nodes;
     private final Clock clock;
     private final Map<Nodes.Node, Fault> faults = new HashMap<>();
     private long inVain;
     private long asked = Clock.NEVER;
+    private long awake; // since when the process has asked without a gap
     private long refutations;
     private long refuted = Clock.NEVER; // by the monotonic clock, as deadlines count
+    private long usual; // the most that a lease had left when it arrived, since one last waned
+    private long wanesUntil = Clock.NEVER; // Until then, a quorum may be only the rest of a lease that is not renewed.
 
     private enum Fault { FAILED, NO_QUORUM, SILENT }
 
@@ -48,8 +53,35 @@ final class Evidence {
     /** Notes that a node has a quorum or is catching up, so that there is no outage. */
     synchronized void refute() {
         clear();
+        wanesUntil = Clock.NEVER;
         refutations++;
         refuted = clock.least();
+    }
+
+    /** Takes the lease in the answer to a poll. Reports whether it begins to wane, so that the others must be asked. */
+    synchronized boolean beginsToWane(Answer answer, long sent) {
+        long now = clock.now();
+        long end = sent + answer.lease();
+        if (!answer.cluster() || answer.lease() == 0 || now - sent > TIMELY) { // A sidecar's leases vary too much.
+            return false;
+        }
+        if (now < wanesUntil) {
+            boolean renewed = end > wanesUntil;
+            if (!renewed) {
+                return false;
+            }
+            refute();
+        }
+        if (end - now >= usual - WANING) {
+            usual = Math.max(usual, end - now);
+            return false;
+        }
+        noteAsking();
+        long lost = usual - (end - now); // That time was spent in vain, as far as the process ran.
+        inVain = Math.min(Math.min(lost, now - awake), IN_VAIN - SILENCE);
+        usual = end - now;
+        wanesUntil = end + WANING;
+        return true;
     }
 
     synchronized long refutations() {
@@ -79,6 +111,7 @@ final class Evidence {
     private void noteAsking() {
         if (hasLapsed()) {
             clear();
+            awake = clock.now();
         }
         asked = clock.now();
     }
@@ -121,7 +154,7 @@ final class Evidence {
         void answered(Answer answer) {
             if (answer.showsOutage()) {
                 note(Fault.NO_QUORUM);
-            } else {
+            } else if (answer.behind() || isQuorumNews()) {
                 refute();
             }
         }
@@ -139,6 +172,12 @@ final class Evidence {
                 if (!isStalled() && !isOvertaken()) {
                     faults.put(node, fault);
                 }
+            }
+        }
+
+        private boolean isQuorumNews() {
+            synchronized (Evidence.this) {
+                return clock.now() >= wanesUntil || faults.containsKey(node);
             }
         }
 

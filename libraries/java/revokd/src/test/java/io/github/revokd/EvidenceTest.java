@@ -166,6 +166,61 @@ class EvidenceTest {
         assertEquals(holds, evidence.holds());
     }
 
+    @ParameterizedTest
+    @CsvSource({
+        "true, 0, 2500, 2100, false", "true, 300, 2000, 1750, false", "true, 0, 2500, 0, false",
+        "false, 0, 2500, 1250, false", "true, 1301, 3500, 2500, false", "true, 1000, 3500, 3099, true"})
+    void onlyTheLeaseOfAClusterThatBecomesShorterWanes(boolean cluster, long took, long usual, long then, boolean is) {
+        assertFalse(poll(cluster, took, usual));
+        assertEquals(is, poll(cluster, took, then));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "nothing, true", "shorter lease, true", "new token, true",
+        "renewal, false", "stall, false", "quorum, false", "behind, false"})
+    void theSilenceOfTheOthersCountsWhileALeaseWanes(String event, boolean holds) {
+        poll(true, 1000, 3500);
+        assertTrue(poll(true, 1000, 2500));
+        waitFor(1000, evidence.begin(second, 0));
+        assertFalse(evidence.holds());
+        switch (event) {
+            case "shorter lease" -> assertFalse(poll(true, 0, 500));
+            case "new token" -> evidence.begin(first, 0).answered(answer(30_000, false, false));
+            case "renewal" -> poll(true, 0, 2500);
+            case "stall" -> slept += 1001;
+            case "quorum" -> evidence.begin(second, 0).answered(answer(30_000, false, false));
+            case "behind" -> evidence.begin(first, 0).answered(answer(30_000, true, true));
+            default -> { }
+        }
+        evidence.begin(first, 0).answered(answer(30_000, true, false));
+        assertEquals(holds, evidence.holds());
+    }
+
+    @ParameterizedTest
+    @CsvSource({"0, 1000", "1001, 2000"})
+    void theTimeThatALeaseHasLostCountsUnlessTheProcessStoodStill(long stall, long needed) {
+        poll(true, 1000, 3500);
+        slept += stall;
+        assertTrue(poll(true, 0, 1000));
+        fail(first);
+        Evidence.Attempt probe = evidence.begin(second, 0);
+        waitFor(needed - 1, probe);
+        assertFalse(evidence.holds());
+        probe.waited(needed);
+        assertTrue(evidence.holds());
+    }
+
+    /** Lets the first node grant a lease, and reports whether that begins to wane. */
+    private boolean poll(boolean cluster, long took, long lease) {
+        long sent = state.settings.clock().now();
+        Answer answer = new Answer("r", 0, new int[0], 30_000, false, cluster, true, 0, 0, lease, List.of(), Map.of());
+        Evidence.Attempt attempt = evidence.begin(first, took);
+        waitFor(took, attempt);
+        attempt.answered(answer);
+        return evidence.beginsToWane(answer, sent);
+    }
+
     private void fail(Nodes.Node node) {
         evidence.begin(node, 0).failed(REFUSED);
     }

@@ -169,6 +169,19 @@ class WithoutLeaseTest {
     }
 
     @Test
+    void aLeaseThatWanesHasTheOtherAddressesAskedAndMovesNothing() {
+        first.says.put("cluster", true);
+        Core core = cached(settings(first, second).timeout(LONG)).own;
+        second.onSync = () -> gate.complete(null);
+        core.follower.round();
+        assertFalse(gate.isDone());
+        first.says.put("lease_ms", 1500);
+        core.follower.round();
+        gate.join();
+        assertEquals(first.address(), core.state.nodes.current().toString());
+    }
+
+    @Test
     void withoutAFollowerACheckAsksAlsoInASilence() {
         Revokd revokd = cached(settings(first).timeout(LONG));
         State state = revokd.own.state;

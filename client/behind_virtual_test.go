@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,15 +20,6 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
-
-// backlogConn reads 50 kB a second.
-type backlogConn struct{ net.Conn }
-
-func (c backlogConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b[:min(len(b), 1000)])
-	time.Sleep(time.Duration(n) * 20 * time.Microsecond) // the time on the wire
-	return n, err
-}
 
 type callCounter struct {
 	next  http.RoundTripper
@@ -60,7 +53,7 @@ func TestReplicaThatCatchesUpAsksNode(t *testing.T) {
 					if err != nil {
 						return nil, err
 					}
-					return backlogConn{conn}, nil
+					return slowConn{conn, 50_000, t.Context().Done()}, nil
 				}
 				calls := new(atomic.Int64)
 				c := OpenReadyWith(t, Config{Addrs: cluster.Addrs, Dial: dial, Mode: mode}, replica.Hooks{
@@ -151,4 +144,28 @@ func TestWokenReplicaDoesNotAnswerFromMemory(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A process without file descriptors has not been refused by its nodes.
+func TestLackOfSocketsIsNoOutage(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		cluster, n := settledCluster(t)
+		var starved atomic.Bool
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if starved.Load() {
+				return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("socket", syscall.EMFILE)}
+			}
+			return n.Dial(ctx, network, addr)
+		}
+		c := OpenReady(t, Config{Addrs: cluster.Addrs, Dial: dial})
+		starved.Store(true)
+		n.Cut(cluster.Addrs...)
+		cluster.Servers[cluster.Addrs[0]].Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		for range 5 {
+			WantStatus(t, c, "old0", revocation.Unknown)
+		}
+		starved.Store(false)
+		WantStatus(t, c, "old0", revocation.Revoked)
+	})
 }

@@ -177,17 +177,18 @@ func TestStartHedgesLookupsWithinAskTimeout(t *testing.T) {
 	})
 }
 
-// slowConn passes 10 kB a second, so that one message of the copy takes longer than the 5 s for which a node may be
-// silent.
+// slowConn passes rate bytes a second. At 10 kB, one message of the copy takes longer than the 5 s for which a node may
+// be silent.
 type slowConn struct {
 	net.Conn
+	rate      int
 	testEnded <-chan struct{} // a bubble's clock stops with its test, so a delay must end then too
 }
 
 func (c slowConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 1000)])
 	select {
-	case <-time.After(time.Duration(n) * time.Second / 10_000):
+	case <-time.After(time.Duration(n) * time.Second / time.Duration(c.rate)):
 	case <-c.testEnded:
 	}
 	return n, err
@@ -203,7 +204,7 @@ func TestSlowCopyKeepsItsSession(t *testing.T) {
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 			dials.Add(1)
 			conn, err := rig.Dial(ctx, network, s.Addr)
-			return slowConn{conn, t.Context().Done()}, err
+			return slowConn{conn, 10_000, t.Context().Done()}, err
 		}
 
 		c := OpenWithoutWaiting(t, Config{Addrs: rig.ThreeNodes, Dial: dial}, replica.Hooks{})

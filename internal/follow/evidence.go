@@ -62,8 +62,8 @@ func (l *Link) nodeSpeaks() bool {
 	return l.session.Open() && l.Responsive(l.now.Mono) && !l.now.Peer.Outdated
 }
 
-// isDownloading reports whether the node is sending records that its answer has named.
-func (l *Link) isDownloading() bool { return l.now.Behind && l.nodeSpeaks() }
+// isDownloading reports whether the node is sending a long message, or records that its answer has named.
+func (l *Link) isDownloading() bool { return (l.session.amid || l.now.Behind) && l.nodeSpeaks() }
 
 // answerIsQueued reports whether the node sends other things, and no answer that the replica can use.
 func (l *Link) answerIsQueued() bool {

@@ -143,13 +143,18 @@ func TestBacklogIsNoEvidence(t *testing.T) {
 	}
 }
 
-// So is one that takes long for a single message.
+// Nor is one that takes long for a single message. Another node would have to send it again.
 func TestPartOfMessageIsNoSilence(t *testing.T) {
-	s := leased(t, 1)
-	s.reading, s.now.Unleveled = true, time.Hour
+	s := leased(t, 3)
+	s.reading = true
 	s.pass(20 * sec)
 	expect(t, "evidence", s.hasEvidence(), false)
-	expect(t, "the end of the session", s.take("Drop"), "")
+	expect(t, "CatchingUp", s.CatchingUp(), true)
+	expect(t, "the search, and the end of the session", s.take("Ask", "Drop"), "")
+
+	s.reading, s.lagging = false, true
+	s.hear()
+	expect(t, "CatchingUp after the message", s.CatchingUp(), false)
 }
 
 // An outage ends with any sign of a quorum, even before the replica has its lease back.

@@ -69,6 +69,7 @@ type Session struct {
 	waited time.Duration // the sum of Tick.Waited since it began
 	chosen bool          // the link has moved to this node, which was not just the next in the list
 	served bool          // a valid message has arrived
+	amid   bool          // a part of the next one has
 }
 
 // Active reports whether there is a session, or an attempt to open one.
@@ -139,7 +140,7 @@ func (l *Link) Step(now Now, e Event) []Action {
 		l.order.first, l.pace.minRTT = l.session.Addr, Never
 		l.do(CloseIdle{}) // frees the connection to the former node, which thousands of replicas may be leaving
 	case Heard:
-		l.session.served = true
+		l.session.served, l.session.amid = true, false
 		l.hear()
 	case Copied:
 		l.health.notBefore = 0
@@ -177,6 +178,7 @@ func (l *Link) tick(e Tick) {
 		return
 	}
 	// A start or a backlog saturates links and processors, so that one message can take longer than IdleTimeout.
+	l.session.amid = l.session.amid || e.Reading
 	saturated := l.now.Loading || l.renewal.overdue
 	if e.Reading && saturated && l.session.Open() {
 		l.hear()

@@ -119,6 +119,10 @@ func (m *mirror) sendBatch(ctx context.Context, b *batch) {
 	if m.lookups.unsent == b {
 		m.lookups.unsent = nil
 	}
+	if s := m.session; s != nil && s.sharesConn { // the call would queue behind the backlog
+		s.sharesConn = false
+		m.pool.Reconnect()
+	}
 	m.mu.Unlock()
 
 	req := m.lookupRequest(b.list, b.after)

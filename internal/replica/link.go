@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
@@ -33,6 +35,8 @@ type linkState struct {
 	bytesIn   uint64 // of replication messages
 	lastError error  // why the last session ended or failed to begin
 }
+
+var outOfResources = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS}
 
 // probes is a group of probes that end together.
 type probes struct {
@@ -158,7 +162,7 @@ func (m *mirror) probe(ctx context.Context, a follow.Probe) follow.Probed {
 		began := m.clock.Mono()
 		res, err := replicationService(m.pool.Node(a.Addr)).Lookup(ctx, connect.NewRequest(req))
 		if err != nil {
-			failure := failureOf(m.pool.Explain(ctx, a.Addr, err))
+			failure := m.failureOf(m.pool.Explain(ctx, a.Addr, err))
 			return follow.Probed{Addr: a.Addr, Staleness: follow.Never, Failure: failure}
 		}
 		result.RTT = min(result.RTT, m.clock.Mono()-began)
@@ -169,7 +173,12 @@ func (m *mirror) probe(ctx context.Context, a follow.Probe) follow.Probed {
 	return result
 }
 
-func failureOf(err error) follow.Failure {
+// failureOf says why a dial or probe has failed. A process that cannot open a socket learns nothing about the nodes, so
+// that counts as a stall.
+func (m *mirror) failureOf(err error) follow.Failure {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(outOfResources, errno) {
+		m.stalledAt.Store(1)
+	}
 	if errors.Is(err, nodepool.ErrKeyChanged) {
 		return follow.OtherKey
 	}

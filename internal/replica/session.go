@@ -35,6 +35,7 @@ type session struct {
 	// These are guarded by mirror.mu.
 	id            replication.PeerID // the number of the session; 0 until the node has accepted it
 	openedAt      time.Time
+	sharesConn    bool   // lookups use its connection
 	takesRequests bool   // the node takes reports, and requests for the policy, in the stream
 	policyRequest uint64 // the number of the latest such request: see nextPolicyRequestLocked
 	wantsPolicy   bool   // the next message must ask for the policy
@@ -45,6 +46,7 @@ type session struct {
 func (m *mirror) dialLocked(addr string) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	s := &session{addr: addr, cancel: cancel, wake: wake.New(), policyRequest: m.nextPolicyRequestLocked()}
+	s.sharesConn = m.cfg.Mode != Full
 	m.session = s
 
 	began, isRedial := m.clock.Mono(), m.hasDialed
@@ -64,7 +66,7 @@ func (m *mirror) dialLocked(addr string) {
 			m.log.Debug("no session", "node", addr, "error", err)
 			m.lastError = fmt.Errorf("%s: %w", addr, err)
 			m.hangupLocked()
-			m.tellLocked(follow.Ended{Failure: failureOf(err)})
+			m.tellLocked(follow.Ended{Failure: m.failureOf(err)})
 		}
 	})
 }

@@ -30,8 +30,15 @@ export interface Attempt {
   needsTime(): boolean;
   /** Ends it without a result. */
   stop(): void;
-  /** Ends it: the address has failed by itself, or has answered without a quorum. */
-  fail(): void;
+  /** Ends it: the address has failed, or has answered without a quorum. */
+  fail(error?: unknown): void;
+}
+
+/** Reports whether this process lacks the means to open a socket, which says nothing about a node. */
+function isStarved(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const code = 'code' in error ? String(error.code) : '';
+  return ['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS'].includes(code) || isStarved(error.cause);
 }
 
 /**
@@ -148,11 +155,11 @@ export class Evidence {
         return !spoiled && this.vainMs < VAIN_MS;
       },
       stop,
-      fail: () => {
+      fail: (error) => {
         stop();
         const at = this.noteAsking();
         const isOutdated = spoiled || ended !== this.ended || stoodStill(at);
-        if (!isOutdated) this.down.set(address, at);
+        if (!isOutdated && !isStarved(error)) this.down.set(address, at);
       },
     };
   }

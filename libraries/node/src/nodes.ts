@@ -190,7 +190,7 @@ export class Nodes {
             resolve(tour.read(reply, sent, address, index === first));
             end(index);
           } catch (error) {
-            attempt?.fail();
+            attempt?.fail(error);
             note(messageOf(error));
             if (isDenial(reply)) denials++;
             if (isNotImitated(error)) reject(error);

@@ -29,6 +29,17 @@ test('evidence needs every address, and ends with an answer that has a quorum or
   }
 });
 
+test('a process that cannot open a socket has no evidence', () => {
+  for (const [code, want] of [['EMFILE', false], ['ENOBUFS', false], ['ECONNREFUSED', true]]) {
+    const cause = Object.assign(new Error('connect'), { code });
+    for (const error of [cause, new TypeError('fetch failed', { cause })]) {
+      const { evidence, holds } = evidenceFor('a');
+      evidence.attempt('a', 0).fail(error);
+      assert.equal(holds(), want, code);
+    }
+  }
+});
+
 test('silence takes a second beyond the hold, and two in all', async () => {
   for (const [holdMs, ms] of [[0, 2000], [1000, 2000], [1500, 2500]]) {
     const { evidence, holds } = evidenceFor('a');

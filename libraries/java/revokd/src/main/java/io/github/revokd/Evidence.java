@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.io.InterruptedIOException;
+import java.nio.channels.SocketChannel;
 import java.util.HashMap;
 import java.util.Map;
 
@@ -161,8 +162,18 @@ final class Evidence {
 
         void failed(IOException error) {
             boolean givenUp = error instanceof InterruptedIOException || Thread.currentThread().isInterrupted();
-            if (!givenUp) {
+            if (!givenUp && canOpenSocket()) {
                 note(Fault.FAILED);
+            }
+        }
+
+        /** A failure says nothing about a node if the process is out of descriptors, which no error shows. */
+        private boolean canOpenSocket() {
+            try {
+                SocketChannel.open().close();
+                return true;
+            } catch (IOException starved) {
+                return false;
             }
         }
 

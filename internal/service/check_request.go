@@ -20,8 +20,9 @@ type CheckRequest struct {
 
 	Freshness  Freshness  // how stale the replica may be
 	SharedRead *FreshRead // lets the checks of one call share a fresh read; may be nil
+	Waited     Waited     // that of an earlier result for the same request of a proxy
 	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait     bool       // do not wait for After, nor with Text for a lease: the caller has done so, or must not
+	NoWait     bool       // do not wait for After, nor with Text and without Waited for a quorum
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 
 	skipsCache bool // the replica may lack a write, so it cannot clear a cached token
@@ -30,6 +31,7 @@ type CheckRequest struct {
 // CheckResult is the result of a [CheckRequest].
 type CheckResult struct {
 	Status  Status
+	Waited  Waited
 	Cause   string             // why Status is Unknown
 	Err     error              // why the check ended before the lookup, such as a bad signature
 	Verdict revocation.Verdict // the replica's verdict, if Err is nil

@@ -13,16 +13,19 @@ import (
 type FreshRead struct {
 	tried    bool // the read has been tried
 	caughtUp bool // it has succeeded
+	waited   Waited
+}
 
-	awaited  bool // awaitStanding has set the next two
+// Waited is the outcome of a check's wait for a quorum. The zero value says that there has been none.
+type Waited struct {
+	done     bool
 	standing view.Standing
-	limit    time.Duration // of each wait
 }
 
 // Each makes the count checks of one call. Those that have to ask a node run concurrently, with copies of r.
 func (r *FreshRead) Each(count int, check func(i int, read *FreshRead)) {
 	for i := range count {
-		if r.standing == view.CatchingUp {
+		if r.waited.standing == view.CatchingUp {
 			view.Together(count-i, func(j int) { check(i+j, new(*r)) })
 			return
 		}
@@ -37,30 +40,30 @@ const proxyReadWait = 750 * time.Millisecond
 // awaitStanding waits until the replica has every write that returned before the call, unless req asks for less or for
 // a fresh read. With a lease that takes no time.
 func (c *Checker) awaitStanding(ctx context.Context, req *CheckRequest) view.Standing {
-	level, shared := req.Freshness.Freshness, req.SharedRead
-	switch {
-	case level == view.Any, level == view.Now && req.IDs == nil:
+	level, w := req.Freshness.Freshness, req.waited()
+	if level == view.Any || level == view.Now && req.IDs == nil {
 		return view.Current
-	case shared != nil && shared.awaited:
-		return shared.standing
 	}
+	if !w.done {
+		limit := req.readWait()
+		*w = Waited{done: limit > 0, standing: c.replica.Standing(ctx, limit)}
+	}
+	return w.standing
+}
 
-	limit := req.readWait()
-	standing := c.replica.Standing(ctx, limit)
-	if shared != nil {
-		shared.awaited, shared.standing, shared.limit = true, standing, limit
+func (req *CheckRequest) waited() *Waited {
+	if req.SharedRead != nil {
+		return &req.SharedRead.waited
 	}
-	return standing
+	return &req.Waited
 }
 
 // readWait returns how long the check may wait for a quorum.
 func (req *CheckRequest) readWait() time.Duration {
 	switch {
-	case req.SharedRead != nil && req.SharedRead.awaited:
-		return req.SharedRead.limit
 	case req.Text.Value == "":
 		return view.MaxReadWait
-	case req.NoWait:
+	case req.NoWait && !req.Waited.done:
 		return 0
 	}
 	return proxyReadWait
@@ -75,9 +78,7 @@ func (c *Checker) lookUp(
 			return v
 		}
 		standing = min(c.replica.Standing(ctx, 0), view.Behind)
-		if req.SharedRead != nil {
-			req.SharedRead.standing = standing
-		}
+		req.waited().standing = standing
 	}
 
 	if req.NoWait {

@@ -519,6 +519,15 @@ func TestReplicaWithoutEvidenceAcceptsNoToken(t *testing.T) {
 	}
 }
 
+// The tokens of one request share the wait for a quorum, and its outcome.
+func TestTokensShareWaitForQuorum(t *testing.T) {
+	f := start(t, Settings{Cookie: "session"})
+	res := f.ask(CheckPath, "Authorization", "Bearer "+f.mint("alice"), "Cookie", "session="+f.mint("bob"))
+	if wait := time.Duration(f.leaseWait.Load()); res.StatusCode != http.StatusOK || wait >= time.Second {
+		t.Errorf("%s = %d, and may wait for %s; want 200 within a second", CheckPath, res.StatusCode, wait)
+	}
+}
+
 // Without a lease, a check ends before a proxy gives up on it, and at once on a route that fails open.
 func TestWaitForLeaseIsShorterThanProxyTimeout(t *testing.T) {
 	f := start(t, Settings{})

@@ -37,7 +37,7 @@ type evaluation struct {
 	settings   *Settings
 	search     tokenSearch
 	tokenCount int               // number of tokens checked so far
-	read       service.FreshRead // they share one wait for a quorum
+	waited     service.Waited    // they share one wait for a quorum
 	userSet    bool              // the first verified access token has set decision.user, possibly to ""
 	active     [maxTokens]string // the active access tokens in the named places; the other elements are empty
 	refresh    []string          // in [modeRenew]: the active refresh tokens in all places
@@ -221,9 +221,9 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 }
 
 // check asks the checker about one token.
-func (e *evaluation) check(ctx context.Context, text service.Text) service.CheckResult {
+func (e *evaluation) check(ctx context.Context, text service.Text) (res service.CheckResult) {
 	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
-	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0, SharedRead: &e.read}
+	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0, Waited: e.waited}
 	// The application may never read a token outside the named places, so no logout may fail for missing its like.
 	q.Freshness.Synthetic = text.OnlyIfValid
 	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
@@ -232,7 +232,9 @@ func (e *evaluation) check(ctx context.Context, text service.Text) service.Check
 		q.After, q.NoWait = nil, true
 		ctx = canceledCtx
 	}
-	return e.checker.Check(ctx, q)
+	res = e.checker.Check(ctx, q)
+	e.waited = res.Waited
+	return res
 }
 
 // failsOpen reports whether the mode lets a token pass although its verdict is unknown. It does so only for causes that

@@ -39,6 +39,8 @@ async def check(process: Process, driver: Driver, key: Key, after: str, wait: bo
     end = clock.now() + (settings.given_timeout or settings.outage_window)
     patience = min(end, clock.now() + _ON_LOOP) if driver.blocks_loop() else end
     retries, seconds = Retries(process, driver, end), settings.timeout
+    if process.nodes.single and not settings.follows and not process.evidence.holds():
+        seconds *= 2  # This attempt alone must tell a slow node from a silent one.
     while True:
         deadline = end if settings.given_timeout else clock.now() + seconds
         verdict, settled = await _ask(process, driver, key, after, deadline, patience if wait else NEVER)

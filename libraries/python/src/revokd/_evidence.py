@@ -137,8 +137,10 @@ class Evidence:
                 return
             ran = min(ran, now - self._ended) if overtaken else ran
             # A process that polls is in touch, and must know of an outage by the end of its lease.
-            for node in self._nodes.tour() if attempt.held else [attempt.node]:
-                self._in_vain[node] = max(self._in_vain[node], ran)
+            if attempt.held:
+                self._in_vain = [max(seconds, ran) for seconds in self._in_vain]
+            elif ran >= IN_VAIN:  # After a shorter one, the next attempt begins anew and needs the whole time.
+                self._in_vain[attempt.node] = ran
             self._note_silence_locked(attempt.node, ran - attempt.held)
 
     def _note_silence_locked(self, node: int, seconds: float) -> None:

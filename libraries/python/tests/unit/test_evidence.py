@@ -264,6 +264,18 @@ def test_behind_neither_lets_a_verdict_count_nor_forgets_it(wire, run, max_lag):
     assert wire.check() == "active"
 
 
+def test_an_abandoned_attempt_takes_no_time_from_the_next(wire):
+    wire.open()
+    time_out(wire, 0, 1, 0)
+    assert wire.evidence._in_vain[0] == 0
+
+
+def test_without_a_follower_the_only_address_gets_the_time_of_a_silence(wire):
+    (node,) = wire.open(follow=False)
+    node.takes, node.verdict = 1.9, "revoked"
+    assert (wire.check(), wire.asked()) == ("revoked", [0])
+
+
 def test_a_second_attempt_has_time_for_handshakes(wire):
     (node,) = wire.open()
     node.takes, node.verdict = 1.5, "revoked"

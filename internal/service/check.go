@@ -99,7 +99,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 	}
 
 	// Derive the status, and count it.
-	res.Waited = req.Waited
+	res.Waited = *req.waited()
 	res.setStatus()
 	switch res.Status {
 	case NoToken:

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
@@ -41,8 +42,11 @@ func (r *unleasedReplica) CheckAfter(
 }
 
 func (r *unleasedReplica) CheckAtNode(
-	context.Context, time.Duration, *revocation.Claims, Freshness, []string,
+	ctx context.Context, limit time.Duration, _ *revocation.Claims, _ Freshness, _ []string,
 ) (revocation.Verdict, bool) {
+	if wait := clock.Half(ctx, limit); wait > 1500*time.Millisecond {
+		r.Errorf("CheckAtNode may wait for %s, which a library would take for silence", wait)
+	}
 	r.asked.Add(1)
 	return revocation.Verdict{Status: r.atNode}, r.atNode != revocation.Unknown
 }

@@ -15,6 +15,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 
 	"github.com/revokd/revokd/internal/access"
@@ -73,22 +74,24 @@ func (f *Front) Routes() []server.Route {
 
 func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.CheckResponse, error) {
 	m.Verified = m.GetVerified() || f.adapterVerified(r, "token")
+	if acceptsStale(m) {
+		server.FailOpen(ctx)
+	}
 	return f.checkOne(ctx, r, m, false, nil)
 }
+
+func acceptsStale(m *pb.CheckRequest) bool { return m.GetFreshness() == pb.Freshness_FRESHNESS_ANY }
 
 // checkOne runs one check. An expired token gets an error instead of a verdict, because its revocation may already have
 // been evicted. The last two parameters are for batches. If noWait is true, the check does not wait for the writes that
 // the header Revokd-After names, because the batch has already waited in vain. read, if not nil, lets the items share
-// one quorum read.
+// one quorum read. They may run concurrently, so checkOne leaves the request and the response alone.
 func (f *Front) checkOne(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
 	q, err := toCheckRequest(r, m)
 	if err != nil {
 		return nil, err
-	}
-	if m.GetFreshness() == pb.Freshness_FRESHNESS_ANY {
-		server.FailOpen(ctx)
 	}
 
 	q.NoWait = noWait
@@ -107,6 +110,10 @@ func (f *Front) checkBatch(
 ) (*pb.CheckBatchResponse, error) {
 	if err := connectapi.Count(len(m.GetItems()), 1); err != nil {
 		return nil, err
+	}
+
+	if slices.ContainsFunc(m.GetItems(), acceptsStale) {
+		server.FailOpen(ctx)
 	}
 
 	results := make([]*pb.CheckResult, len(m.GetItems()))

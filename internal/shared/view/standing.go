@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -57,15 +58,21 @@ func ReadContext(ctx context.Context, limit time.Duration) (context.Context, con
 // maxTogether is the number of checks whose lookups fill the calls that a client makes at a time.
 const maxTogether = 256
 
-// Together makes count checks concurrently, for a replica that asks a node about each, and waits for them.
+// Together makes count checks concurrently, for a replica that asks a node about each, and waits for them. A panic
+// goes on in the caller, where a server recovers from it.
 func Together(count int, check func(i int)) {
 	var workers sync.WaitGroup
-	for first := range min(count, maxTogether) {
+	panics := make([]any, min(count, maxTogether))
+	for first := range panics {
 		workers.Go(func() {
+			defer func() { panics[first] = recover() }()
 			for i := first; i < count; i += maxTogether {
 				check(i)
 			}
 		})
 	}
 	workers.Wait()
+	if p := cmp.Or(panics...); p != nil {
+		panic(p)
+	}
 }

@@ -196,6 +196,7 @@ var clockReaders = map[string]string{
 
 // panics may stop the process or a request, each for a reason. In commands and tests anything may.
 var panics = map[string]string{
+	"internal/shared/view/standing.go":       "passes the panic of a concurrent check on to its caller",
 	"internal/shared/faults/on.go":           "a test whose fault is not there would prove nothing; test builds only",
 	"internal/shared/clock/system_faults.go": "the same",
 	"internal/server/refuse.go":              "passes on http.ErrAbortHandler, which net/http wants",

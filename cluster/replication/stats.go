@@ -49,7 +49,7 @@ type PeerStats struct {
 	View    time.Duration // this replica holds all that the peer held at this monotonic time
 	Votes   bool
 	Counts  bool // for a quorum: it votes, and follows the same voters
-	Clients int // how many the peer had when it last answered a request for a lease
+	Clients int  // how many the peer had when it last answered a request for a lease
 	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
 	Guarded   int64
 	GuardedAt time.Duration

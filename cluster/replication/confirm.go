@@ -147,7 +147,7 @@ func (r *Replica) dismissHolders(o *origin, w *wait) {
 			return
 		}
 		if w.blocker == h {
-			r.noteDelay(h, now-w.began, !confirmed)
+			r.noteDelay(h, o, w, !confirmed)
 		}
 	}
 }
@@ -156,7 +156,9 @@ func (r *Replica) dismissHolders(o *origin, w *wait) {
 func (w *wait) isBlocked() bool { return len(w.holders) > 0 }
 
 // endFor returns when w stops waiting for a holder. A renewal since w began does not count: it has named the record.
-func (w *wait) endFor(h *holder) time.Duration { return min(h.until, w.began+LeaseWait) }
+func (w *wait) endFor(h *holder) time.Duration {
+	return min(h.until, w.began+LeaseWait, max(h.longerUntil, w.began+h.longest+leaseMargin))
+}
 
 // has reports whether the holder has the records of o that w waits for, or no longer needs them.
 func (h *holder) has(o *origin, w *wait) bool {

@@ -64,6 +64,7 @@
 //  6. antientropy.go, antientropy_clients.go: anti-entropy between nodes, and with clients.
 //  7. freshness.go, read.go: staleness and quorum reads.
 //  8. lease.go, grant.go, confirm.go, approve.go: leases, by which a write that has returned is seen everywhere.
+//     term.go chooses their length, by what process.go and lapse.go have observed.
 //
 // The other files can wait:
 //

@@ -27,6 +27,7 @@ type probe struct {
 	staleness  []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
 	leaseID    uint64   // of the lease that the probe has asked for, or 0
 	lease      time.Duration
+	quorum     time.Duration // see [Grant.Quorum]
 }
 
 // hasAnsweredAsVoter reports whether the peer was a voter when it answered q, and still is one.
@@ -75,9 +76,7 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 	}
 
 	p.probesToAnswer = append(p.probesToAnswer, id)
-	if q := p.leaseRequest; q.probeID == id && q.id != 0 {
-		r.grantWithAnswer(p, q)
-	}
+	r.grantWithAnswer(p, id)
 	r.wake(p)
 	r.maybeProbe(p, r.probeInterval(p)/2) // piggyback our own probe on the answer: it saves a packet when idle
 }

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"maps"
 	"slices"
 	"time"
 )
@@ -32,28 +31,31 @@ const (
 	forgetSlowHolder = 10 * time.Minute
 	// SlowConfirmation is the time from which a holder counts as having delayed a write.
 	SlowConfirmation = 100 * time.Millisecond
-
-	// A holder that has missed its lease holderMisses times gets none for banTime. Neither do the new libraries of a
-	// credential whose new libraries have done so credentialMisses times.
-	holderMisses     = 2
-	credentialMisses = 5
-	banTime          = 30 * time.Second
 )
 
 // Library is a holder without a session. It caches verdicts, and polls the host for the changes of a feed.
 type Library struct {
-	ID                  uint64
-	Credential, Address string
+	ID                        uint64
+	Name, Credential, Address string // it states its name itself, or has none
 }
 
 type (
 	// Polled is the event that a library has taken the changes up to a position of [Config.Feed].
-	Polled struct{ ID, Position uint64 }
+	Polled struct {
+		Library
+		Position uint64
+	}
+	// Answered is the event that the host answers such a poll, and that the next one may come Pause later than usual.
+	Answered struct {
+		Library
+		Pause time.Duration
+	}
 	// Released is the event that a library has stopped using a lease, which any node may have granted.
 	Released struct{ ID uint64 }
 )
 
 func (Polled) event()   {}
+func (Answered) event() {}
 func (Released) event() {}
 
 // grants is the state of this replica as a granter.
@@ -72,8 +74,18 @@ type grants struct {
 
 	hasRecalled  bool
 	hasLibraries bool
-	position     uint64            // of the feed, when the latest wait began
-	misses       map[string]misses // by credential
+	position     uint64 // of the feed, when the latest wait began
+
+	processes processes
+	lapses    map[string]lapse         // by credential
+	relayAt   map[string]time.Duration // by the credential of sidecars: when they may next be told of a lapse
+}
+
+func newGrants() grants {
+	return grants{
+		byID: make(map[holderID]*holder), processes: processes{byID: make(map[processID]*process)},
+		lapses: make(map[string]lapse), relayAt: make(map[string]time.Duration),
+	}
 }
 
 // holderID identifies a lease. That of a client or library is a secret number. That of a node is its name and its
@@ -98,15 +110,17 @@ func (r *Replica) nodeID(p *peer) holderID {
 // holder is a node, client or library that this replica has granted a lease.
 type holder struct {
 	tier     tier
-	peer     *peer // its latest session; nil for a library
-	library  Library
-	position uint64 // that a library has confirmed
+	peer     *peer    // its latest session; nil for a library
+	process  *process // nil for a node
+	position uint64   // that a library has confirmed
 
-	state        leaseState // never leaseExpired: see stateAt
-	since, until time.Duration
-	misses       misses
-	delays       Delays
-	delayedAt    time.Duration
+	state leaseState // never leaseExpired: see stateAt
+	until time.Duration
+	// Each lease that it has been granted has lasted at most longest, or ends by longerUntil.
+	longest, longerUntil time.Duration
+
+	delays    Delays
+	delayedAt time.Duration
 }
 
 // leaseState is the state of a lease that this replica has granted.
@@ -131,11 +145,6 @@ func (h *holder) holds(now time.Duration) bool { return h.state != leaseReleased
 
 func (h *holder) isLibrary() bool { return h.peer == nil }
 
-// isBanned reports whether the holder has missed its lease too often to get one. A node is never banned.
-func (h *holder) isBanned(now time.Duration) bool {
-	return h.tier == below && h.misses.reach(holderMisses, now)
-}
-
 // forgetAt returns the time after which the holder is forgotten.
 func (h *holder) forgetAt() time.Duration {
 	if h.delays.Count > 0 {
@@ -144,76 +153,83 @@ func (h *holder) forgetAt() time.Duration {
 	return h.until + forgetHolder
 }
 
-// Delays says how a holder has delayed writes by [SlowConfirmation] or more.
-type Delays struct {
-	Count   uint64 // how often; the writes that wait together count once
-	Expired uint64 // how often it has not confirmed at all
-	Longest time.Duration
-}
-
-// misses counts the times in a row, at most banTime apart, that a write has waited out a lease.
-type misses struct {
-	count int
-	last  time.Duration
-}
-
-func (m *misses) add(now time.Duration) {
-	switch {
-	case m.count == 0, m.areOld(now):
-		*m = misses{1, now}
-	case now-m.last >= LeaseWait: // any sooner it is the same pause, which can affect many writes and holders
-		*m = misses{m.count + 1, now}
-	}
-}
-
-func (m misses) areOld(now time.Duration) bool { return now-m.last >= banTime }
-
-func (m misses) reach(limit int, now time.Duration) bool { return m.count >= limit && !m.areOld(now) }
-
-// admits reports whether the past of a holder, or the room for a new one, allows a lease.
-func (g *grants) admits(id holderID, now time.Duration) bool {
+// hasEnded reports whether a lease has been released or recalled, so that it is never renewed.
+func (g *grants) hasEnded(id holderID) bool {
 	if h := g.byID[id]; h != nil {
-		return h.state == leaseActive && !h.isBanned(now)
+		return h.state != leaseActive
 	}
-	return len(g.list[id.tier()]) < maxHolders && !slices.Contains(g.early[:], id)
+	return slices.Contains(g.early[:], id)
 }
 
-// grantable returns the lease that a holder can get now, or 0.
-func (r *Replica) grantable(id holderID) time.Duration {
-	switch {
-	case r.lease.resigned, !r.grants.admits(id, r.steady()):
-		return 0
-	case id.tier() == beside:
-		return r.grantableBeside()
-	}
-	return r.grantableBelow()
+// hasRoom reports whether the holder is known, or there is room for it.
+func (g *grants) hasRoom(id holderID) bool {
+	return g.byID[id] != nil || len(g.list[id.tier()]) < maxHolders
 }
 
-// grantableBeside returns the lease for a node, which only a voter can grant.
-func (r *Replica) grantableBeside() time.Duration {
-	if !r.isVoter || r.reissuingFenced {
+// grantableBeside returns the lease for a node, or 0. Only a voter can grant one.
+func (r *Replica) grantableBeside(id holderID) time.Duration {
+	g := &r.grants
+	if !r.isVoter || r.reissuingFenced || r.lease.resigned || g.hasEnded(id) || !g.hasRoom(id) {
 		return 0
 	}
 	return LeaseTime
 }
 
-// grantableBelow returns the lease for a client or library, which ends no later than that of this replica.
-func (r *Replica) grantableBelow() time.Duration {
+// longestGrant returns the longest lease for a client or library, which ends no later than that of this replica.
+func (r *Replica) longestGrant() time.Duration {
 	if r.lease.until < r.now.Mono+minLease {
 		return 0
 	}
 	return min(LeaseTime, r.lease.until-r.now.Mono).Truncate(time.Millisecond)
 }
 
+// Grant is the answer to a client or library that has asked for a lease. Its durations count from now.
+type Grant struct {
+	Lease time.Duration // 0 if it gets none
+	Term  Term
+	// Quorum is what Lease would be without the term's limit. It shows how recently the granter has heard from a quorum.
+	Quorum   time.Duration
+	Recalled bool // it must release its lease
+}
+
+// offer returns what the process p can get now for its lease id.
+func (r *Replica) offer(id holderID, p *process) Grant {
+	g := &r.grants
+	if r.lease.resigned || g.hasEnded(id) {
+		return Grant{Term: fullTerm, Recalled: g.byID[id] != nil && g.byID[id].state == leaseRecalled}
+	}
+	if !g.hasRoom(id) {
+		p = nil
+	}
+	term, longest := r.chooseLease(p), r.longestGrant()
+	return Grant{Lease: min(term.Length, longest), Term: term, Quorum: longest}
+}
+
+// grantBelow grants that offer.
+func (r *Replica) grantBelow(id holderID, p *process) Grant {
+	offer := r.offer(id, p)
+	if p != nil {
+		p.term = offer.Term
+	}
+	if offer.Lease > 0 {
+		p.holder = r.grant(id, offer.Lease)
+		p.holder.process = p
+	}
+	return offer
+}
+
 // grant makes writes wait for a holder for the time d.
 func (r *Replica) grant(id holderID, d time.Duration) *holder {
-	g, t, now := &r.grants, id.tier(), r.steady()
+	g, t := &r.grants, id.tier()
 	h := g.byID[id]
 	if h == nil {
-		h = &holder{tier: t, since: now}
+		h = &holder{tier: t}
 		g.byID[id], g.list[t] = h, append(g.list[t], h)
 	}
-	h.until = max(h.until, now+d+leaseMargin)
+	if d < h.longest/2 {
+		h.longest, h.longerUntil = 0, h.until
+	}
+	h.longest, h.until = max(h.longest, d), max(h.until, r.steady()+d+leaseMargin)
 	return h
 }
 
@@ -223,31 +239,54 @@ func (r *Replica) steady() time.Duration { return r.now.steady() }
 // leaseRequest asks for a lease with the answer to the probe that follows it.
 type leaseRequest struct{ probeID, id uint64 }
 
-// grantWithAnswer grants a lease with the answer to a probe. That answer is written later, so it names every record
-// whose wait has begun without this holder.
-func (r *Replica) grantWithAnswer(p *peer, q leaseRequest) {
+// grantWithAnswer grants a lease with the answer to a probe, if the peer has asked for one. That answer is written
+// later, so it names every record whose wait has begun without this holder.
+func (r *Replica) grantWithAnswer(p *peer, probeID uint64) {
+	q := p.leaseRequest
+	switch {
+	case q.id == 0:
+	case p.client:
+		if asker := r.noteProbe(p); q.probeID == probeID {
+			r.grantClient(p, asker, q)
+		}
+	case q.probeID == probeID:
+		r.grantNode(p, q)
+	}
+}
+
+func (r *Replica) grantNode(p *peer, q leaseRequest) {
+	d := r.grantableBeside(r.nodeID(p))
+	if d > 0 {
+		p.holder = r.grant(r.nodeID(p), d)
+		p.holder.peer = p
+	}
+	r.queueLease(p, q, d)
+}
+
+func (r *Replica) grantClient(p *peer, asker *process, q leaseRequest) {
 	id := holderID{id: q.id}
-	if !p.client {
-		id = r.nodeID(p)
-	} else if p.holder != r.grants.byID[id] { // it has one lease in a session, and cannot take over another's
+	if p.holder != r.grants.byID[id] { // it has one lease in a session, and cannot take over another's
 		return
 	}
 
-	d := r.grantable(id)
-	if d > 0 {
-		p.holder = r.grant(id, d)
+	if o := p.missedOrigin; o != nil && p.holder != nil && !p.hasConfirmed(o, p.missedNumber) {
+		r.noteLapse(p.holder.process)
+	}
+	p.missedOrigin = nil
+
+	g := r.grantBelow(id, asker)
+	if g.Lease > 0 {
+		p.holder = asker.holder
 		p.holder.peer = p
 	}
-	r.queueUintFrame(p, frameLease, q.probeID, uint64(d.Milliseconds()), uint64(len(r.clientPeers.list)))
+	r.queueLease(p, q, g.Lease)
+	if t := g.Term; t.Limit != Unlimited {
+		r.queueUintFrame(p, frameTerm, q.probeID, uint64(t.Limit), toMillis(t.Length), toMillis(g.Quorum))
+	}
 }
 
-// libraryLease returns the lease that a library can get now, or 0.
-func (r *Replica) libraryLease(l Library) time.Duration {
-	g, id := &r.grants, holderID{id: l.ID}
-	if isNew := g.byID[id] == nil; isNew && g.misses[l.Credential].reach(credentialMisses, r.steady()) {
-		return 0
-	}
-	return r.grantable(id)
+func (r *Replica) queueLease(p *peer, q leaseRequest, d time.Duration) {
+	r.queueUintFrame(p, frameLease, q.probeID, toMillis(d), uint64(len(r.clientPeers.list)))
 }
 
 // HoldPoll returns how long the host may hold the poll of a library, after its [Polled] event. [Outputs.Libraries] ends
@@ -263,24 +302,18 @@ func (r *Replica) HoldPoll(l Library) time.Duration {
 			return left / 2
 		}
 	}
-	if r.libraryLease(l) > 0 {
+	if r.offer(holderID{id: l.ID}, r.libraryProcess(l)).Lease > 0 {
 		return 0
 	}
 	return RenewEvery
 }
 
-// Grant returns the lease for the answer to a library's poll, from now on, or 0. The host must read the changes for
-// that answer afterwards. If recalled is true, the library must release its lease.
-func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
-	r.now = now
-	id := holderID{id: l.ID}
-	d = r.libraryLease(l)
-	if d > 0 {
-		r.grant(id, d).library = l
-		r.grants.hasLibraries = true
-	}
-	h := r.grants.byID[id]
-	return d, h != nil && h.state == leaseRecalled
+// Grant grants the lease for the answer to a library's poll, just after its [Answered] event. The host must read the
+// changes for that answer afterwards.
+func (r *Replica) Grant(l Library) Grant {
+	g := r.grantBelow(holderID{id: l.ID}, r.libraryProcess(l))
+	r.grants.hasLibraries = r.grants.hasLibraries || g.Lease > 0
+	return g
 }
 
 // receiveRelease ends a lease. A node can release only its own, but it passes on the releases of its clients.
@@ -350,30 +383,31 @@ func (r *Replica) dismissRecalled() {
 // isRecalling reports whether a recalled holder may still use its lease.
 func (g *grants) isRecalling() bool { return len(g.recalled) > 0 }
 
-// noteDelay notes that a holder has delayed a write, and whether it has not confirmed it at all.
-func (r *Replica) noteDelay(h *holder, by time.Duration, expired bool) {
+// noteDelay notes that a holder has delayed the wait w for o, and whether it has not confirmed it at all.
+func (r *Replica) noteDelay(h *holder, o *origin, w *wait, expired bool) {
+	by := r.steady() - w.began
 	if by < SlowConfirmation {
 		return
 	}
 	h.delays.Count++
 	h.delays.Longest, h.delayedAt = max(h.delays.Longest, by), r.steady()
 	if expired {
-		r.noteMiss(h)
+		r.noteMiss(h, o, w)
 	}
 }
 
 // noteMiss notes that a write has waited out the lease of a holder.
-func (r *Replica) noteMiss(h *holder) {
-	g, now := &r.grants, r.steady()
+func (r *Replica) noteMiss(h *holder, o *origin, w *wait) {
 	h.delays.Expired++
 	r.stats.ExpiredLeases++
-	h.misses.add(now)
-	g.lastExpired = h.describe(now)
+	r.grants.lastExpired = h.describe(r.steady())
 
-	if isNew := now-h.since < banTime; isNew && h.isLibrary() {
-		m := g.misses[h.library.Credential]
-		m.add(now)
-		g.misses[h.library.Credential] = m
+	switch {
+	case h.tier == beside, r.isSlow(), r.leaseWanes():
+	case h.isLibrary(), !h.holds(r.steady()):
+		r.noteLapse(h.process)
+	default: // a sidecar that has waited out the lease of a library confirms in a moment
+		h.peer.missedOrigin, h.peer.missedNumber = o, w.number
 	}
 }
 
@@ -398,7 +432,8 @@ func (r *Replica) sweepHolders() {
 			h.peer.holder = nil
 		}
 	}
-	maps.DeleteFunc(g.misses, func(_ string, m misses) bool { return m.areOld(now) })
+	g.processes.sweep(now)
+	g.sweepLapses(now)
 }
 
 // HasLibraries reports whether a library has ever held a lease of this replica.
@@ -410,51 +445,4 @@ func (r *Replica) NeedsQuietStart() bool {
 	holds := func(h *holder) bool { return h.holds(r.steady()) }
 	leasesInForce := r.Quiet() || slices.ContainsFunc(slices.Concat(r.grants.list[:]...), holds)
 	return leasesInForce || r.grants.hasRecalled
-}
-
-// Holder describes a node, client or library that holds a lease of this replica, or did so recently.
-type Holder struct {
-	Peer    PeerID // its latest session, which may have ended; 0 for a library
-	Name    string // of that peer
-	Node    bool
-	Library Library       // without its ID, which is secret
-	Left    time.Duration // of its lease; 0 if that has ended
-	Banned  bool          // it has missed its lease too often, and gets none for now
-	Delays  Delays
-	// SinceDelay is the time since the last of Delays, if there is one.
-	SinceDelay time.Duration
-}
-
-// Kind returns "node", "replica" or "library".
-func (h Holder) Kind() string {
-	switch {
-	case h.Node:
-		return "node"
-	case h.Peer != 0:
-		return "replica"
-	}
-	return "library"
-}
-
-// Holders describes the holders, as of the last step.
-func (r *Replica) Holders() (list []Holder) {
-	for _, h := range slices.Concat(r.grants.list[:]...) {
-		list = append(list, h.describe(r.steady()))
-	}
-	return list
-}
-
-// LastExpired returns the holder whose lease a write has last waited out, and [Stats.ExpiredLeases].
-func (r *Replica) LastExpired() (Holder, uint64) { return r.grants.lastExpired, r.stats.ExpiredLeases }
-
-func (h *holder) describe(now time.Duration) Holder {
-	s := Holder{Library: h.library, Delays: h.delays, SinceDelay: now - h.delayedAt, Banned: h.isBanned(now)}
-	s.Library.ID = 0
-	if !h.isLibrary() {
-		s.Peer, s.Name, s.Node = h.peer.id, h.peer.name, !h.peer.client
-	}
-	if h.holds(now) {
-		s.Left = h.until - now
-	}
-	return s
 }

@@ -43,6 +43,10 @@ type lease struct {
 	provedAt time.Duration // see [Replica.Lease]
 	resigned bool
 
+	// A client has the term that its node has last chosen, and what it says with its probes.
+	term    Term
+	renewal renewal
+
 	// On a node, these have the end of each voter's grant, and when the last probe that it has answered was sent.
 	grantedUntil, answeredAt map[string]time.Duration
 	// A client that gets no lease makes quorum reads, to learn whether its node has a quorum. This is the one that is
@@ -56,11 +60,14 @@ type lease struct {
 
 func newLease(cfg *Config) lease {
 	l := lease{
-		until: never, provedAt: never,
+		until: never, provedAt: never, term: fullTerm, renewal: renewal{within: cfg.ProbeEvery},
 		grantedUntil: make(map[string]time.Duration), answeredAt: make(map[string]time.Duration),
 	}
 	if !cfg.Client {
 		l.id = cfg.Boot
+	}
+	if cfg.Frozen {
+		l.term = Term{0, LimitFrozen}
 	}
 	return l
 }
@@ -75,6 +82,9 @@ func (l *lease) isRenewedBy(q *probe) bool { return l.isWanted() && q.leaseID ==
 // is when it was last known to reach a quorum. Each is the smallest Duration if there is none.
 func (r *Replica) Lease() (until, provedAt time.Duration) { return r.lease.until, r.lease.provedAt }
 
+// Term returns the lease that has last been chosen for this client.
+func (r *Replica) Term() Term { return r.lease.term }
+
 // Behind reports whether this replica still lacks records that the answer to a probe has named.
 func (r *Replica) Behind() bool {
 	answered := func(q probe) bool { return q.answered }
@@ -83,14 +93,29 @@ func (r *Replica) Behind() bool {
 
 // probeInterval returns how often this replica probes the peer.
 func (r *Replica) probeInterval(p *peer) time.Duration {
-	if !r.cfg.Client && p.isVoter {
+	switch {
+	case r.cfg.Client:
+		return min(r.lease.renewal.within, r.renewAfter(p))
+	case p.isVoter:
 		return min(r.cfg.ProbeEvery, RenewEvery)
 	}
 	return r.cfg.ProbeEvery
 }
 
+// renewAfter returns the time between a client's renewals. While they pile up, it saves the room for its probes.
+func (r *Replica) renewAfter(p *peer) time.Duration {
+	if len(p.probes) >= maxProbes/2 {
+		return r.cfg.ProbeEvery
+	}
+	return r.lease.term.RenewAfter(r.cfg.ProbeEvery)
+}
+
 // askForLease makes the probe q ask for a lease, if the peer can grant one and this replica can confirm writes in time.
 func (r *Replica) askForLease(p *peer, q *probe) {
+	if l := &r.lease; r.cfg.Client && l.isWanted() {
+		l.renewal.within = r.renewAfter(p)
+		r.queueUintFrame(p, frameRenewal, toMillis(min(l.renewal.within, maxProbeEvery)), toMillis(l.renewal.roundTrip))
+	}
 	isGranter := r.cfg.Client || p.isVoter
 	if r.lease.isWanted() && isGranter && r.keepsUpWith(p) {
 		q.leaseID, r.lease.asked = r.lease.id, true
@@ -106,13 +131,32 @@ func (r *Replica) keepsUpWith(p *peer) bool {
 
 // receiveLease notes the lease that comes with the answer to a probe.
 func (r *Replica) receiveLease(p *peer, f *reader) {
-	id, millis, clients := f.uint(), f.uintUpTo(uint64(LeaseTime.Milliseconds())), f.uintUpTo(1<<30)
-	if f.err != nil {
+	q, d, clients := p.probeWith(f.uint()), f.millisUpTo(LeaseTime), f.uintUpTo(1<<30)
+	if f.err != nil || q == nil {
 		return
 	}
-	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 {
-		p.probes[i].lease, p.clients = time.Duration(millis)*time.Millisecond, int(clients)
+	q.lease, q.quorum, p.clients = d, d, int(clients)
+	if q.leaseID != 0 {
+		r.lease.term = fullTerm
 	}
+}
+
+// receiveTerm notes on a client that this lease is short or withheld.
+func (r *Replica) receiveTerm(p *peer, f *reader) {
+	q, limit := p.probeWith(f.uint()), Limit(f.uintUpTo(math.MaxUint8))
+	length, quorum := f.millisUpTo(LeaseTime), f.millisUpTo(LeaseTime)
+	if f.err == nil && q != nil && r.cfg.Client {
+		q.quorum, r.lease.term = quorum, Term{length, limit}
+		r.out.Views = true
+	}
+}
+
+// probeWith returns the probe with this id, or nil.
+func (p *peer) probeWith(id uint64) *probe {
+	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 {
+		return &p.probes[i]
+	}
+	return nil
 }
 
 // takeLease is called when this replica holds all that the answer to q has named, under the same voters as the peer.
@@ -135,16 +179,21 @@ func (r *Replica) takeVoterGrant(p *peer, q *probe) {
 	r.countGrants()
 }
 
-// takeClientLease takes what a node has granted. If that is little or nothing, a quorum read shows whether the node is
-// of any use.
+// takeClientLease takes what a node has granted. If the node has little or nothing to grant, a quorum read shows
+// whether it is of any use.
 func (r *Replica) takeClientLease(q *probe) {
 	l := &r.lease
+	if q.leaseID != 0 { // otherwise it has been catching up
+		l.renewal.roundTrip = min(r.now.Mono-q.sentAt, LeaseTime)
+	}
 	if l.isRenewedBy(q) {
 		l.until = max(l.until, q.sentAt+q.lease)
-		l.provedAt = max(l.provedAt, l.until-LeaseTime)
+	}
+	if q.quorum > 0 {
+		l.provedAt = max(l.provedAt, q.sentAt+q.quorum-LeaseTime)
 		r.out.Views = true
 	}
-	if q.lease < LeaseTime/2 {
+	if q.quorum < LeaseTime/2 {
 		r.beginProof()
 	}
 }
@@ -224,7 +273,7 @@ func (r *Replica) endLease() {
 // nextLeaseID returns the id of the lease that follows one that has ended, or 0 if none does.
 func (r *Replica) nextLeaseID() uint64 {
 	switch {
-	case r.lease.resigned, r.cfg.NoLease:
+	case r.lease.resigned, r.cfg.NoLease, r.cfg.Frozen:
 		return 0
 	case !r.cfg.Client: // a node has one lease for its run
 		return 0

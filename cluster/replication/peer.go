@@ -4,17 +4,18 @@ import "time"
 
 // peer is the state of a session with another node or a client. Slices "by index" are indexed by local origin index.
 type peer struct {
-	id            PeerID
-	name          string
-	authenticated bool // the transport has authenticated name
-	client        bool
-	gotHello      bool        // the peer's hello frame has arrived
-	incarnation   Incarnation // identifies the peer's data directory
-	boot          uint64      // identifies the peer's process
-	helloSent     bool        // our hello frame has been sent
-	vectorSent    bool        // our first version vector has been sent
-	gotVector     bool        // the peer's first version vector has arrived
-	gossipPeer    *gossipPeer // nil until the peer has announced a key for its datagrams
+	id                  PeerID
+	name                string
+	authenticated       bool // the transport has authenticated name
+	client              bool
+	credential, address string      // of a client
+	gotHello            bool        // the peer's hello frame has arrived
+	incarnation         Incarnation // identifies the peer's data directory
+	boot                uint64      // identifies the peer's process
+	helloSent           bool        // our hello frame has been sent
+	vectorSent          bool        // our first version vector has been sent
+	gotVector           bool        // the peer's first version vector has arrived
+	gossipPeer          *gossipPeer // nil until the peer has announced a key for its datagrams
 
 	localIndex     []uint32            // maps the peer's origin indices to ours; 0: unknown here
 	unknownOrigins map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
@@ -61,7 +62,10 @@ type peer struct {
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
 
 	leaseRequest     leaseRequest // the peer's latest
+	renewal          renewal      // likewise
 	holder           *holder      // the lease that we have granted in this session, or nil
+	missedOrigin     *origin      // with missedNumber, what it has not confirmed in time since its last renewal
+	missedNumber     uint64
 	progress         map[*origin]*progress
 	quiet, sentQuiet bool          // the peer, and this node as last sent, approves nothing: see [Replica.Quiet]
 	holders          []holderID    // the nodes that hold the peer's lease
@@ -126,6 +130,9 @@ func (r *Replica) connect(e Connected) {
 		name:            e.Name,
 		authenticated:   e.Name != "",
 		client:          e.Client,
+		credential:      e.Credential,
+		address:         e.Address,
+		renewal:         unstatedRenewal,
 		sentDefinitions: make(map[uint64]bool),
 		vectorSentAt:    -time.Hour,
 		probeSentAt:     -time.Hour,

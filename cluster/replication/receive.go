@@ -41,7 +41,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
 		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound,
-			frameBranch, frameWantRead, frameWantLease, frameRelease, frameConfirm:
+			frameBranch, frameWantRead, frameWantLease, frameRelease, frameConfirm, frameRenewal, frameLapse:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -121,6 +121,12 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 		p.leaseRequest = leaseRequest{probeID: f.uint(), id: f.uint()}
 	case frameLease:
 		r.receiveLease(p, f)
+	case frameRenewal:
+		p.renewal = renewal{f.millisUpTo(maxProbeEvery), f.millisUpTo(LeaseTime)}
+	case frameTerm:
+		r.receiveTerm(p, f)
+	case frameLapse:
+		r.receiveLapse(p, f)
 	case frameRecall:
 		if r.cfg.Client {
 			r.endLease()

@@ -154,7 +154,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		priorFreshness:   priorFreshness{never, never},
 		reads:            quorumReads{answered: make(map[string]uint64)},
 		lease:            newLease(&cfg),
-		grants:           grants{byID: make(map[holderID]*holder), misses: make(map[string]misses)},
+		grants:           newGrants(),
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}
@@ -256,6 +256,9 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		if h := r.grants.byID[holderID{id: e.ID}]; h != nil {
 			h.position = max(h.position, e.Position)
 		}
+		r.notePoll(e.Library)
+	case Answered:
+		r.noteAnswer(e)
 	case Released:
 		r.releaseBelow(e.ID)
 	case Resign:
@@ -349,6 +352,7 @@ func (r *Replica) runDueTasks() {
 	r.leaseDue = math.MaxInt64
 	r.runLease()
 	r.runQuiet()
+	r.reviewProcesses()
 	r.runConfirmations()
 	r.runComparison()
 	r.checkQuorumWaits()

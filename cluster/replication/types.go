@@ -193,6 +193,8 @@ type Config struct {
 
 	// NoLease is for a client that accepts any staleness. It takes no lease, so no write waits for it.
 	NoLease bool
+	// Frozen is for a client whose host freezes it between requests. It takes no lease, and needs quorum reads.
+	Frozen bool
 	// QuietUntil is when the leases that an earlier run of this node has granted are over, as Now.Mono less
 	// Now.Skipped. See [Replica.Quiet].
 	QuietUntil time.Duration
@@ -270,6 +272,8 @@ type (
 		Peer   PeerID
 		Name   string
 		Client bool
+
+		Credential, Address string // of a client
 	}
 	// Disconnected: a session has ended.
 	Disconnected struct{ Peer PeerID }

@@ -3,6 +3,7 @@ package replication
 import (
 	"encoding/binary"
 	"fmt"
+	"time"
 )
 
 // frameType is the first byte of a frame. A message is a sequence of frames, each with its type, the length of its
@@ -57,8 +58,11 @@ const (
 	frameApprove      frameType = 39 // ref, sequence number
 	frameHolders      frameType = 40 // quiet (1), n, then n × (name, boot (8)) of the nodes with the sender's lease
 	frameHeld         frameType = 41 // no fields; tells a client that writes are waiting for a lease
+	frameRenewal      frameType = 42 // milliseconds until a client's next probe, and of its round trip; precedes a probe
+	frameTerm         frameType = 43 // probe id, Limit, Term.Length and Grant.Quorum in milliseconds; follows frameLease
+	frameLapse        frameType = 44 // the fields of the struct lapseNews, in order
 
-	frameUnknown frameType = 42 // this type and all higher ones belong to later versions and are skipped
+	frameUnknown frameType = 45 // this type and all higher ones belong to later versions and are skipped
 )
 
 // Size limits of the wire format, in bytes.
@@ -175,6 +179,12 @@ func (r *reader) uintUpTo(limit uint64) uint64 {
 	}
 	return v
 }
+
+func (r *reader) millisUpTo(limit time.Duration) time.Duration {
+	return time.Duration(r.uintUpTo(toMillis(limit))) * time.Millisecond
+}
+
+func toMillis(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 
 func (r *reader) fixed64() uint64 {
 	if b := r.take(8); b != nil {

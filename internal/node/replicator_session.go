@@ -155,7 +155,9 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 		r.nodeSessions[peer.Name] = s
 	}
 
-	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})
+	r.stepLocked(replication.Connected{
+		Peer: s.id, Name: peer.Name, Client: peer.Client, Credential: peer.Credential, Address: peer.Address,
+	})
 	return s, nil
 }
 

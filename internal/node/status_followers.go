@@ -36,7 +36,7 @@ func (n *Node) Followers() []Follower {
 	leased := make(map[replication.PeerID]bool)
 	for _, h := range r.holdersLocked() {
 		if h.Left > 0 && h.Peer == 0 {
-			peer := SessionPeer{Address: h.Library.Address, Credential: h.Library.Credential}
+			peer := SessionPeer{Name: h.Name, Address: h.Address, Credential: h.Credential}
 			list = append(list, Follower{SessionPeer: peer, Library: true, Leased: true, ViewAge: view.Oldest})
 		} else if h.Left > 0 {
 			leased[h.Peer] = true
@@ -79,7 +79,7 @@ func (n *Node) SlowHolders() (list []SlowHolder) {
 		if h.Delays.Count == 0 {
 			continue
 		}
-		slow := SlowHolder{h, h.Library.Address, h.Library.Credential}
+		slow := SlowHolder{h, h.Address, h.Credential}
 		if s := r.sessions[h.Peer]; s != nil && s.peer.Client {
 			slow.Address, slow.Credential = s.peer.Address, s.peer.Credential
 		}

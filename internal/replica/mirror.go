@@ -219,7 +219,7 @@ func (m *mirror) replicateLocked(e replication.Event) (err error) {
 		m.granter.WakeLocked()
 	}
 
-	if m.core.Deadline()+tickInterval < m.nextTick { // the event has left work that cannot wait for an idle tick
+	if m.core.Deadline()+tickInterval/2 < m.nextTick { // the event has left work that cannot wait for an idle tick
 		m.tickNow.Signal()
 	}
 	m.changed.Broadcast()

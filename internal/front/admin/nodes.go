@@ -154,7 +154,7 @@ func (f *Front) followers() *pb.Followers {
 		lease := "ended"
 		if h.Left > 0 {
 			lease = "held"
-		} else if h.Banned {
+		} else if h.Term.Length == 0 {
 			lease = "withheld"
 		}
 		all.Slow = append(all.Slow, &pb.SlowHolder{

@@ -2,6 +2,7 @@ package library
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
@@ -9,10 +10,17 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// The headers with the id of the lease that a library asks for, and of one that it has stopped using.
+// The headers with the id of the lease that a library asks for, that of one that it has stopped using, and its name.
 const (
 	headerLease   = "Revokd-Lease"
 	headerRelease = "Revokd-Release"
+	headerName    = "Revokd-Name"
+)
+
+const (
+	maxNameBytes = 128
+	// pagePause is the time that a library gets to take in a page of the filter, before its next poll is late.
+	pagePause = time.Second
 )
 
 // lease is the part of a call that concerns the library's lease. Its zero value is that of a call that asks for none.
@@ -24,8 +32,8 @@ type lease struct {
 	hold    time.Duration   // how long the poll may be held
 	changed <-chan struct{} // closed if it must end sooner
 
-	lasts    time.Duration // from the sending of the call
-	recalled bool
+	granted view.Grant
+	held    time.Duration // The answer counts from the sending of the call, and so adds this.
 }
 
 // leaseID returns the id in a header, or 0 if there is none.
@@ -61,6 +69,9 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 	}
 
 	l = lease{granter: feed.Granter(), library: view.Library{ID: id, Address: req.From}, began: time.Now()}
+	if name := req.Header[headerName]; name != nil { // a copy, so that a long header is not retained
+		l.library.Name = strings.Clone(name[0][:min(len(name[0]), maxNameBytes)])
+	}
 	if req.Caller != nil {
 		l.library.Credential = req.Caller.Name
 	}
@@ -70,25 +81,30 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 
 func (l *lease) isWanted() bool { return l.library.ID != 0 }
 
-// grant must be called before the changes for the answer are read.
-func (l *lease) grant() {
-	if !l.isWanted() {
-		return
-	}
-	held := time.Since(l.began)
-	l.lasts, l.recalled = l.granter.Grant(l.library)
-	if l.lasts > 0 {
-		l.lasts += held
+// grant must be called before the changes for the answer are read. The next poll may come pause later than usual.
+func (l *lease) grant(pause time.Duration) {
+	if l.isWanted() {
+		l.held = time.Since(l.began)
+		l.granted = l.granter.Grant(l.library, pause)
 	}
 }
 
 // appendMembers appends the members of the answer.
 func (l *lease) appendMembers(b []byte) []byte {
-	if l.lasts > 0 {
-		b = strconv.AppendInt(append(b, `,"lease_ms":`...), l.lasts.Milliseconds(), 10)
+	b = l.appendDuration(b, `,"lease_ms":`, l.granted.Lease)
+	if limit := l.granted.Term.Limit.String(); limit != "" {
+		b = strconv.AppendQuote(append(b, `,"limit":`...), limit)
+		b = l.appendDuration(b, `,"quorum_ms":`, l.granted.Quorum)
 	}
-	if l.recalled {
+	if l.granted.Recalled {
 		b = append(b, `,"recall":true`...)
 	}
 	return b
+}
+
+func (l *lease) appendDuration(b []byte, member string, d time.Duration) []byte {
+	if d == 0 {
+		return b
+	}
+	return strconv.AppendInt(append(b, member...), (l.held + d).Milliseconds(), 10)
 }

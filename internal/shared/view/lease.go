@@ -7,8 +7,12 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// Library is the holder of a lease that a [Granter] grants.
-type Library = replication.Library
+type (
+	// Library is the holder of a lease that a [Granter] grants.
+	Library = replication.Library
+	// Grant is what it gets.
+	Grant = replication.Grant
+)
 
 // Granter grants the leases of libraries, for the host of a state machine. A nil Granter grants none.
 type Granter struct {
@@ -38,17 +42,17 @@ func (g *Granter) Poll(l Library, position uint64) (hold time.Duration, changed 
 		return replication.RenewEvery, nil
 	}
 
-	g.Step(replication.Polled{ID: l.ID, Position: position})
+	g.Step(replication.Polled{Library: l, Position: position})
 	if g.changed == nil {
 		g.changed = make(chan struct{})
 	}
 	return g.Core().HoldPoll(l), g.changed
 }
 
-// Grant is [replication.Replica.Grant].
-func (g *Granter) Grant(l Library) (d time.Duration, recalled bool) {
+// Grant is [replication.Replica.Grant]. The library's next poll may come pause later than usual.
+func (g *Granter) Grant(l Library, pause time.Duration) Grant {
 	if g == nil {
-		return 0, false
+		return Grant{}
 	}
 	if g.Prepare != nil {
 		g.Prepare()
@@ -56,9 +60,10 @@ func (g *Granter) Grant(l Library) (d time.Duration, recalled bool) {
 	g.Mu.Lock()
 	defer g.Mu.Unlock()
 	if g.Core() == nil {
-		return 0, false
+		return Grant{}
 	}
-	return g.Core().Grant(g.Now(), l)
+	g.Step(replication.Answered{Library: l, Pause: pause})
+	return g.Core().Grant(l)
 }
 
 // Release ends the lease of a library.
@@ -77,7 +82,7 @@ func (g *Granter) Release(id uint64) {
 func (g *Granter) LogExpired(log warner) {
 	if h, ok := g.unloggedExpiry(); ok {
 		log.Warn("a write has waited until a lease ran out: its holder was killed, paused or partitioned",
-			"kind", h.Kind(), "name", h.Name, "address", h.Library.Address, "credential", h.Library.Credential)
+			"kind", h.Kind(), "name", h.Name, "address", h.Address, "credential", h.Credential)
 	}
 }
 

@@ -43,6 +43,10 @@ type poll struct {
 	recalled bool
 }
 
+func (q *poll) asker() replication.Library {
+	return replication.Library{ID: q.id, Name: q.library.name}
+}
+
 // pollTimeout is the longest time for which a host holds a poll, and the library's patience.
 const pollTimeout = replication.LeaseTime/2 + 300*time.Millisecond
 
@@ -151,8 +155,8 @@ func (h *host) receivePoll(q *poll) {
 
 	hold := replication.RenewEvery
 	if q.id != 0 {
-		h.step(replication.Polled{ID: q.id, Position: uint64(q.position)})
-		hold = h.replica.HoldPoll(replication.Library{ID: q.id})
+		h.step(replication.Polled{Library: q.asker(), Position: uint64(q.position)})
+		hold = h.replica.HoldPoll(q.asker())
 	}
 	if q.position < len(h.feed) {
 		hold = 0
@@ -164,7 +168,7 @@ func (h *host) receivePoll(q *poll) {
 // wakePolls ends the polls that have new changes or, if ask is set, that the replica wants ended.
 func (h *host) wakePolls(ask bool) {
 	isDue := func(q *poll) bool {
-		return q.position < len(h.feed) || ask && q.id != 0 && h.replica.HoldPoll(replication.Library{ID: q.id}) == 0
+		return q.position < len(h.feed) || ask && q.id != 0 && h.replica.HoldPoll(q.asker()) == 0
 	}
 	if slices.ContainsFunc(h.polls, isDue) {
 		h.schedule(time.Microsecond, func() { h.endPolls(isDue) })
@@ -184,8 +188,9 @@ func (h *host) endPolls(which func(*poll) bool) {
 func (h *host) answerPoll(q *poll) {
 	w, l := h.w, q.library
 	if q.id != 0 {
-		// Each library has a credential of its own, so that one's faults cost the others no lease.
-		q.lease, q.recalled = h.replica.Grant(h.now(), replication.Library{ID: q.id, Credential: l.name})
+		h.step(replication.Answered{Library: q.asker()})
+		g := h.replica.Grant(q.asker())
+		q.lease, q.recalled = g.Lease, g.Recalled
 	}
 	if q.lease > 0 {
 		q.lease += h.clock.steady(w.now) - q.arrivedAt

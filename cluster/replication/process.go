@@ -1,0 +1,244 @@
+package replication
+
+import (
+	"slices"
+	"time"
+)
+
+// A granter expects each process back by a certain time, whether or not it has a lease or a write waits. It looks when
+// that time is over, and adds the delay to the debt of the process. So it counts only time in which it ran itself.
+
+const (
+	// A request is late from lateAfter on. A granter looks for late ones at most that often.
+	lateAfter = SlowConfirmation
+	// A debt falls by one part in debtDecay of the time that passes, so a prompt process has a lease within a minute.
+	debtDecay = 50
+	maxDebt   = 4200 * time.Millisecond
+	// maxUsualTrip is the longest round trip that excuses a library.
+	maxUsualTrip = 200 * time.Millisecond
+	// maxProbeEvery is the longest time between two probes of a client.
+	maxProbeEvery = 2 * time.Second
+
+	// slowFor is how long a granter blames itself after it has been late, or its own lease has waned.
+	slowFor = 2 * LeaseTime
+	// If more than fewLate processes have been late, and they are the majority, their granter is probably overloaded.
+	fewLate = 3
+)
+
+// processes has the clients and libraries that have recently asked for a lease.
+type processes struct {
+	list []*process
+	byID map[processID]*process
+
+	reviewAt, reviewedAt time.Duration // reviewAt is 0 while nobody is expected
+	atRisk               int           // how many have a lease, and a reason for a short one
+	ownDelay             time.Duration // the longest by which a review has been late, until slowUntil
+	slowUntil            time.Duration
+}
+
+// processID outlasts the ids of leases. With its credential in it, nobody can run up the debt of another application.
+type processID struct {
+	credential, name string
+	run              uint64 // the Config.Boot of a client, or the lease's id for a library without a name
+}
+
+// process is a client or library that asks for leases.
+type process struct {
+	processID
+	address string
+	peer    PeerID  // its latest session; 0 for a library
+	leaseID uint64  // the latest that it has asked for
+	holder  *holder // the latest lease that it has got, or nil
+	term    Term    // the latest that has been chosen
+
+	since, askedAt time.Duration // of its first and latest requests
+	dueAt          time.Duration // of its next one; 0 if none is expected
+	wasLate        bool          // the latest one was
+	roundTrip      time.Duration
+
+	debt, chargedAt time.Duration
+}
+
+// isYoung reports whether the process has not been asking for as long as its first lease could last.
+func (p *process) isYoung() bool { return p.askedAt-p.since < LeaseTime }
+
+// isActive reports whether the process has asked recently.
+func (p *process) isActive(now time.Duration) bool { return now-p.askedAt < LeaseWait }
+
+func (p *process) debtAt(now time.Duration) time.Duration {
+	return max(0, p.debt-(now-p.chargedAt)/debtDecay)
+}
+
+// get returns a process, or nil if it is new and there is no room.
+func (s *processes) get(id processID, now time.Duration) *process {
+	if s.byID[id] == nil && len(s.list) < maxHolders {
+		s.byID[id] = &process{processID: id, since: now, askedAt: now, term: fullTerm}
+		s.list = append(s.list, s.byID[id])
+	}
+	return s.byID[id]
+}
+
+// arrive notes a request of the process.
+func (p *process) arrive(now time.Duration, leaseID uint64) {
+	p.wasLate = p.dueAt != 0 && now > p.dueAt+lateAfter
+	p.leaseID, p.askedAt, p.dueAt = leaseID, now, 0
+}
+
+// expect notes when the next request of p is due.
+func (s *processes) expect(p *process, at time.Duration) {
+	p.dueAt = at
+	s.reviewBy(at + lateAfter)
+}
+
+func (s *processes) reviewBy(at time.Duration) {
+	if at = max(at, s.reviewedAt+lateAfter); s.reviewAt == 0 || at < s.reviewAt {
+		s.reviewAt = at
+	}
+}
+
+// libraryProcess returns the process of a library, or nil.
+func (r *Replica) libraryProcess(l Library) *process {
+	id := processID{credential: l.Credential, name: l.Name}
+	if l.Name == "" {
+		id.run = l.ID
+	}
+	return r.grants.processes.get(id, r.steady())
+}
+
+// notePoll notes that a library has sent its next poll, which takes it a round trip.
+func (r *Replica) notePoll(l Library) {
+	p, now := r.libraryProcess(l), r.steady()
+	if p == nil {
+		return
+	}
+	if p.dueAt != 0 { // a pause raises the estimate only a little
+		p.roundTrip = max(0, min(p.roundTrip+min(now-p.dueAt, lateAfter), maxUsualTrip))
+	}
+	p.address = l.Address
+	p.arrive(now, l.ID)
+}
+
+// noteAnswer notes that a library must poll again.
+func (r *Replica) noteAnswer(e Answered) {
+	if p := r.libraryProcess(e.Library); p != nil {
+		r.grants.processes.expect(p, r.steady()+e.Pause+p.roundTrip)
+	}
+}
+
+// renewal is what a client says with each probe.
+type renewal struct {
+	within    time.Duration // it sends the next one within this time
+	roundTrip time.Duration // its last lease has taken this long, with the records that the answer named
+}
+
+// unstatedRenewal gets a client full leases, because it would not renew short ones in time.
+var unstatedRenewal = renewal{maxProbeEvery, LeaseTime}
+
+// noteProbe notes the probe of a client that takes leases, and returns its process, or nil.
+func (r *Replica) noteProbe(from *peer) *process {
+	s, now := &r.grants.processes, r.steady()
+	p := s.get(processID{from.credential, from.name, from.boot}, now)
+	if p != nil {
+		p.arrive(now, from.leaseRequest.id)
+		p.peer, p.address, p.roundTrip = from.id, from.address, from.renewal.roundTrip
+		s.expect(p, now+from.renewal.within)
+	}
+	return p
+}
+
+// reviewProcesses charges the processes that are overdue, if it is time to look.
+func (r *Replica) reviewProcesses() {
+	s, now := &r.grants.processes, r.steady()
+	if s.reviewAt != 0 && now >= s.reviewAt {
+		from, to := s.reviewedAt, s.reviewAt
+		s.reviewedAt, s.reviewAt = now, 0
+		r.reviewSelf(now - to)
+		r.countAtRisk()
+
+		excused := r.isSlow() || s.mostAreLate(now)
+		for _, p := range s.list {
+			r.reviewProcess(p, from, to, excused)
+		}
+	}
+	if s.reviewAt != 0 {
+		r.dueAt(s.reviewAt)
+	}
+}
+
+// reviewProcess charges p for the part of a period in which it was overdue, and plans the next look at it.
+func (r *Replica) reviewProcess(p *process, from, to time.Duration, excused bool) {
+	g, now, lateAt := &r.grants, r.steady(), p.dueAt+lateAfter
+	switch {
+	case p.dueAt == 0:
+		return
+	case now < lateAt:
+	case p.term.Limit == LimitNew, g.hasEnded(holderID{id: p.leaseID}): // it may be gone for good, at no cost
+		p.dueAt = 0
+		return
+	case from >= lateAt+LeaseWait: // one absence costs no more than it could cost a write
+		return
+	case !excused:
+		late := max(0, min(to, lateAt+LeaseWait)-max(from, lateAt))
+		p.debt, p.chargedAt = min(p.debtAt(now)+late, maxDebt), now
+		if h := p.holder; h != nil && h.state == leaseActive && from < h.until && h.until <= now {
+			r.noteLapse(p)
+		}
+	}
+	g.processes.reviewBy(lateAt)
+}
+
+// reviewSelf notes whether this replica is the reason why its holders seem late.
+func (r *Replica) reviewSelf(delay time.Duration) {
+	s := &r.grants.processes
+	if !r.isSlow() {
+		s.ownDelay = 0
+	}
+	if delay > lateAfter {
+		s.ownDelay = min(max(s.ownDelay, delay), LeaseTime)
+	}
+	if delay > lateAfter || r.leaseWanes() {
+		s.slowUntil = r.steady() + slowFor
+	}
+}
+
+func (r *Replica) isSlow() bool { return r.steady() < r.grants.processes.slowUntil }
+
+// leaseWanes reports whether this replica is not getting its own renewals, as when its network has failed.
+func (r *Replica) leaseWanes() bool {
+	if r.cfg.Client {
+		return r.longestGrant() == 0
+	}
+	return r.longestGrant() < LeaseTime*2/3
+}
+
+func (s *processes) mostAreLate(now time.Duration) bool {
+	late, active := 0, 0
+	for _, p := range s.list {
+		if p.isActive(now) && p.term.Limit != LimitNew {
+			late, active = late+int(boolByte(p.wasLate)), active+1
+		}
+	}
+	return late > max(fewLate, active/2)
+}
+
+func (r *Replica) countAtRisk() {
+	g, now := &r.grants, r.steady()
+	g.processes.atRisk = 0
+	for _, p := range g.processes.list {
+		hasLease := p.holder != nil && p.isActive(now)
+		if hasLease && (now < g.lapses[p.credential].until || p.debtAt(now) >= shortDebt) {
+			g.processes.atRisk++
+		}
+	}
+}
+
+// sweep forgets the processes that have stopped asking, and owe nothing.
+func (s *processes) sweep(now time.Duration) {
+	s.list = slices.DeleteFunc(s.list, func(p *process) bool {
+		isOver := now > p.askedAt+forgetHolder && p.debtAt(now) == 0
+		if isOver {
+			delete(s.byID, p.processID)
+		}
+		return isOver
+	})
+}

@@ -66,11 +66,11 @@ func TestWriteWaitsOnlyForEarlierGrants(t *testing.T) {
 	g.poll(stuck)
 	d := g.revoke()
 	g.pass(time.Second)
-	g.Grant(g.now, stuck)
+	g.Grant(stuck)
 	g.wantApprovedAfter("after a renewal", d, LeaseWait-time.Second)
 
 	d = g.revoke()
-	g.Grant(g.now, Library{ID: 8})
+	g.Grant(Library{ID: 8})
 	g.poll(stuck)
 	g.wantApproved("beside a later holder", d, true)
 }

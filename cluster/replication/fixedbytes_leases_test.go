@@ -31,6 +31,55 @@ var leaseExamples = []frameExample{
 		},
 	},
 	{
+		name: "renewal", kind: frameRenewal, route: clientToNode,
+		write: func(s *sessionEnd) {
+			s.lease.id, s.lease.term = exampleLeaseID, Term{600 * time.Millisecond, LimitExpired}
+			s.cfg.ProbeEvery, s.lease.renewal.roundTrip = time.Second, 130*time.Millisecond
+			s.maybeProbe(s.peer, 0)
+		},
+		read: func(s *sessionEnd, name string) {
+			s.hear(name)
+			s.want("the renewal", s.peer.renewal, renewal{200 * time.Millisecond, 130 * time.Millisecond})
+		},
+	},
+	{
+		name: "term", kind: frameTerm, route: nodeToClient,
+		write: func(s *sessionEnd) {
+			s.lease.until = s.now.Mono + 2*time.Second
+			s.takeLapse(lapse{}, lapseNews{credential: s.peer.credential})
+			s.hear("renewal", "want-lease", "probe")
+		},
+		read: func(s *sessionEnd, name string) {
+			s.lease.id, s.peer.probes = exampleLeaseID, []probe{{id: exampleID, leaseID: exampleLeaseID}}
+			s.hear(name)
+			s.want("Term()", s.Term(), Term{600 * time.Millisecond, LimitExpired})
+			s.want("the quorum", s.peer.probes[0].quorum, 2*time.Second)
+		},
+	},
+	{
+		name: "lapse/at-a-node", kind: frameLapse,
+		write: func(s *sessionEnd) {
+			s.noteLapse(&process{processID: processID{credential: "app"}})
+		},
+		read: func(s *sessionEnd, name string) {
+			s.hear(name)
+			s.want("Lapses()", s.Lapses(), []Lapse{{Credential: "app"}})
+			s.want("the end for young processes", s.grants.lapses["app"].youngUntil, s.steady()+lapseFor)
+		},
+	},
+	{
+		name: "lapse/at-a-sidecar", kind: frameLapse, route: nodeToClient,
+		write: func(s *sessionEnd) {
+			s.peer.credential = "sidecars"
+			s.relayLapse(lapseNews{credential: "app", atSidecar: true, sidecars: "sidecars"})
+		},
+		read: func(s *sessionEnd, name string) {
+			s.hear(name)
+			s.want("Lapses()", s.Lapses(), []Lapse{{Credential: "app"}})
+			s.want("the end for young processes", s.grants.lapses["app"].youngUntil, time.Duration(0))
+		},
+	},
+	{
 		name: "recall", kind: frameRecall, route: nodeToClient,
 		write: func(s *sessionEnd) {
 			s.grant(holderID{id: exampleLeaseID}, LeaseTime).peer = s.peer

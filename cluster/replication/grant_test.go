@@ -6,63 +6,11 @@ import (
 	"time"
 )
 
-// A holder that twice lets a write wait out its lease gets none for a while. One pause counts once.
-func TestHolderThatMissesItsLeaseIsBanned(t *testing.T) {
-	g := newGranter(t)
-	client := g.joinClient()
-	for miss := range holderMisses {
-		if !g.ask(client, 7) {
-			t.Fatalf("after %d misses, the client gets no lease, want one", miss)
-		}
-		g.revoke()
-		g.pass(time.Second)
-		g.revoke()
-		g.pass(LeaseWait)
-	}
-
-	want := Delays{Count: holderMisses, Expired: holderMisses, Longest: LeaseWait}
-	if h := g.Holders(); g.ask(client, 7) || len(h) != 1 || !h[0].Banned || h[0].Delays != want {
-		t.Errorf("Holders() = %+v, want one that is banned, gets no lease, and has %+v", h, want)
-	}
-	g.wantApproved("during the ban", g.revoke(), true)
-
-	g.pass(banTime)
-	if !g.ask(client, 7) {
-		t.Error("after the ban, the client gets no lease, want one")
-	}
-}
-
-// New ids do not evade a ban. It spares the credential's healthy libraries, and those of others.
-func TestCredentialWhoseLibrariesMissTheirLeasesIsBanned(t *testing.T) {
-	g := newGranter(t)
-	healthy := Library{ID: 100, Credential: "app"}
-	for id := range uint64(credentialMisses) {
-		if !g.poll(Library{ID: id + 1, Credential: "app"}) {
-			t.Fatalf("after %d misses, a new library gets no lease, want one", id)
-		}
-		g.revoke()
-		g.poll(healthy)
-		g.pass(LeaseWait)
-	}
-
-	fresh, other := Library{ID: 101, Credential: "app"}, Library{ID: 102, Credential: "other"}
-	if got := [...]bool{g.poll(fresh), g.poll(healthy), g.poll(other)}; got != [...]bool{false, true, true} {
-		t.Errorf("leases of a new library, a healthy one and another credential's = %v, want false, true, true", got)
-	}
-	if g.poll(fresh) {
-		t.Error("the new library gets a lease with its second poll, want none")
-	}
-	g.pass(banTime + forgetHolder)
-	if !g.poll(fresh) || len(g.grants.misses) > 0 {
-		t.Errorf("after the ban, a new library gets no lease, or %d credentials are kept", len(g.grants.misses))
-	}
-}
-
 // The holders are limited in number, and are forgotten after their leases.
 func TestHoldersAreBounded(t *testing.T) {
 	g := newGranter(t)
 	for id := range uint64(maxHolders) {
-		g.Grant(g.now, Library{ID: id + 1})
+		g.Grant(Library{ID: id + 1})
 	}
 	if g.poll(Library{ID: maxHolders + 1}) || g.ask(g.joinClient(), maxHolders+2) {
 		t.Error("a holder beyond the limit gets a lease, want none")
@@ -94,7 +42,7 @@ func TestHoldPoll(t *testing.T) {
 
 	d := g.revoke()
 	want("while a write waits", 0)
-	g.step(Polled{ID: l.ID, Position: g.feed - 1})
+	g.step(Polled{Library: l, Position: g.feed - 1})
 	g.wantApproved("after a poll from before the write", d, false)
 	g.poll(l)
 	g.wantApproved("after a poll past the write", d, true)
@@ -102,8 +50,8 @@ func TestHoldPoll(t *testing.T) {
 
 	g.step(Resign{})
 	want("after the recall", 0)
-	if d, recalled := g.Grant(g.now, l); d != 0 || !recalled || g.Resigned() {
-		t.Errorf("Grant() = %v, %v, and Resigned() = %v; want 0, true, false", d, recalled, g.Resigned())
+	if got := g.Grant(l); got.Lease != 0 || !got.Recalled || g.Resigned() {
+		t.Errorf("Grant() = %+v, and Resigned() = %v; want no lease, a recall, and false", got, g.Resigned())
 	}
 	g.step(Released{ID: l.ID})
 	want("when no lease is to be had", RenewEvery)
@@ -151,7 +99,7 @@ func TestClientCannotTakeOtherLeases(t *testing.T) {
 	d := g.revoke()
 	g.poll(Library{ID: 8})
 	g.hear(thief, frameConfirm, uint64(d.Index()), d.Number())
-	g.step(Polled{ID: 7, Position: g.feed})
+	g.step(Polled{Library: Library{ID: 7}, Position: g.feed})
 	g.wantApproved("after the confirmations of the others", d, false)
 	g.hear(victim, frameConfirm, uint64(d.Index()), d.Number())
 	g.wantApproved("after that of the holder", d, true)
@@ -209,8 +157,8 @@ func TestWriteWaitsOutTheLease(t *testing.T) {
 		take(g)
 		g.pass(time.Second)
 		const left = LeaseTime + leaseMargin - time.Second
-		if h := g.Holders(); len(h) != 1 || h[0].Kind() != kind || h[0].Left != left || h[0].Library.ID != 0 {
-			t.Errorf("Holders() = %+v, want a %s with %v left, and no id", h, kind, left)
+		if h := g.Holders(); len(h) != 1 || h[0].Kind() != kind || h[0].Left != left {
+			t.Errorf("Holders() = %+v, want a %s with %v left", h, kind, left)
 		}
 		g.wantApprovedAfter("beside a "+kind, g.revoke(), left)
 		if h, n := g.LastExpired(); h.Kind() != kind || h.Left != 0 || h.SinceDelay != 0 || n != 1 {
@@ -250,7 +198,8 @@ func TestLeaseBelowEndsWithThatOfItsGranter(t *testing.T) {
 	forEachHolder(t, func(t *testing.T, g *subject, above PeerID) {
 		want := func(when string, want time.Duration) {
 			t.Helper()
-			if got, _ := g.Grant(g.now, Library{ID: 7}); got != want {
+			g.step(Tick{})
+			if got := g.Grant(Library{ID: 7}).Lease; got != want {
 				t.Errorf("%s, Grant() = %v, want %v", when, got, want)
 			}
 		}
@@ -277,55 +226,24 @@ func TestOnlyAVoterGrantsToNodes(t *testing.T) {
 	} {
 		g := newSubject(t, nil, "a", "b", "c")
 		tt.change(g)
-		if got := g.grantable(holderID{"b", nodeBoot}) > 0; got != tt.want {
+		if got := g.grantableBeside(holderID{"b", nodeBoot}) > 0; got != tt.want {
 			t.Errorf("%s grants a lease: %v, want %v", name, got, tt.want)
 		}
 	}
 }
 
 // Without its lease a node could serve none of its clients.
-func TestNodeIsNeverBanned(t *testing.T) {
+func TestNodeAlwaysGetsAFullLease(t *testing.T) {
 	g := newGranter(t)
 	node := g.joinNode("b")
-	for miss := range credentialMisses + 1 {
+	for miss := range 4 {
 		if !g.ask(node, nodeBoot) {
 			t.Fatalf("after %d misses, the node gets no lease, want one", miss)
 		}
-		g.revoke()
-		g.pass(LeaseWait)
+		g.wantApprovedAfter("beside a silent node", g.revoke(), LeaseWait)
 	}
-	if !g.poll(Library{ID: 7}) {
-		t.Error("a library without a credential gets no lease, want one")
-	}
-}
-
-// When one machine pauses, all its libraries miss their leases at once. That is one miss of their credential.
-func TestOnePauseBansNoCredential(t *testing.T) {
-	g := newGranter(t)
-	for id := range uint64(credentialMisses) {
-		g.poll(Library{ID: id + 1, Credential: "app"})
-		g.pass(time.Millisecond)
-		g.revoke()
-	}
-	g.pass(LeaseWait)
-	if _, n := g.LastExpired(); n < credentialMisses || !g.poll(Library{ID: 100, Credential: "app"}) {
-		t.Errorf("after %d expired leases, a new library gets none; want at least %d, and one", n, credentialMisses)
-	}
-}
-
-// Misses that lie far apart ban nobody, and those of an old library do not count against its credential.
-func TestRareMissesAreForgiven(t *testing.T) {
-	g, l := newGranter(t), Library{ID: 7, Credential: "app"}
-	for miss := range holderMisses + 1 {
-		if !g.poll(l) {
-			t.Fatalf("after %d misses, the library gets no lease, want one", miss)
-		}
-		g.revoke()
-		g.pass(LeaseWait)
-		if miss > 0 && len(g.grants.misses) > 0 {
-			t.Errorf("miss %d counts against the credential, want it not to", miss+1)
-		}
-		g.pass(banTime + forgetHolder)
+	if got := g.Grant(Library{ID: 7}).Lease; got != LeaseTime {
+		t.Errorf("a library without a credential gets a lease of %v, want %v", got, LeaseTime)
 	}
 }
 
@@ -342,7 +260,7 @@ func TestSlowHolderIsRemembered(t *testing.T) {
 
 	g.pass(forgetSlowHolder)
 	want := Holder{
-		Library: Library{Credential: "slow"}, Delays: Delays{Count: 1, Longest: SlowConfirmation},
+		Credential: "slow", Term: fullTerm, Delays: Delays{Count: 1, Longest: SlowConfirmation},
 		SinceDelay: forgetSlowHolder,
 	}
 	if got := g.Holders(); !slices.Equal(got, []Holder{want}) {
@@ -400,8 +318,8 @@ func TestRecall(t *testing.T) {
 
 	g.renew(above)
 	for l, want := range map[Library]bool{active: true, released: false} {
-		if d, recalled := g.Grant(g.now, l); d != 0 || recalled != want {
-			t.Errorf("Grant(%+v) = %v, %v; want 0, %v", l, d, recalled, want)
+		if got := g.Grant(l); got.Lease != 0 || got.Recalled != want {
+			t.Errorf("Grant(%+v) = %+v; want no lease, and Recalled: %v", l, got, want)
 		}
 	}
 

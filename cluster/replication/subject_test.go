@@ -267,11 +267,10 @@ func (s *subject) ask(from PeerID, id uint64) bool {
 	})
 }
 
-// poll has a library confirm the whole feed, and reports whether it gets a lease.
+// poll has a library confirm the whole feed, and reports whether it gets a lease. No next poll is expected.
 func (s *subject) poll(l Library) bool {
-	s.step(Polled{ID: l.ID, Position: s.feed})
-	d, _ := s.Grant(s.now, l)
-	return d > 0
+	s.step(Polled{l, s.feed})
+	return s.Grant(l).Lease > 0
 }
 
 // write makes a write that waits for nothing.

@@ -118,8 +118,8 @@ func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 			last  func(*Node)
 		}{
 			{false, func(*Node) {}},
-			{false, func(n *Node) { n.Granter().Grant(library) }},
-			{true, func(n *Node) { n.Granter().Grant(library); n.Granter().Release(library.ID) }},
+			{false, func(n *Node) { n.Granter().Grant(library, 0) }},
+			{true, func(n *Node) { n.Granter().Grant(library, 0); n.Granter().Release(library.ID) }},
 			{false, func(*Node) {}},
 		} {
 			n, err := New(cfg)

@@ -82,7 +82,7 @@ var leaseExamples = []frameExample{
 	{
 		name: "recall", kind: frameRecall, route: nodeToClient,
 		write: func(s *sessionEnd) {
-			s.grant(holderID{id: exampleLeaseID}, LeaseTime).peer = s.peer
+			s.grant(holderID{id: exampleLeaseID}, LeaseTime, fullTerm).peer = s.peer
 			s.recallHolders()
 		},
 		read: func(s *sessionEnd, name string) {
@@ -98,7 +98,7 @@ var leaseExamples = []frameExample{
 			s.runLease()
 		},
 		read: func(s *sessionEnd, name string) {
-			h := s.grant(holderID{id: exampleLeaseID}, LeaseTime)
+			h := s.grant(holderID{id: exampleLeaseID}, LeaseTime, fullTerm)
 			s.hear(name)
 			s.want("state", h.state, leaseReleased)
 		},
@@ -127,7 +127,7 @@ var leaseExamples = []frameExample{
 		name: "holders", kind: frameHolders,
 		write: func(s *sessionEnd) {
 			s.peer.boot, s.quietUntil = exampleBoot, s.now.Mono+LeaseWait
-			s.grant(s.nodeID(s.peer), LeaseTime).peer = s.peer
+			s.grant(s.nodeID(s.peer), LeaseTime, fullTerm).peer = s.peer
 		},
 		read: func(s *sessionEnd, name string) {
 			s.hear(name)

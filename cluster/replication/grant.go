@@ -176,18 +176,21 @@ func (r *Replica) grantableBeside(id holderID) time.Duration {
 }
 
 // longestGrant returns the longest lease for a client or library, which ends no later than that of this replica.
-func (r *Replica) longestGrant() time.Duration {
-	if r.lease.until < r.now.Mono+minLease {
+func (r *Replica) longestGrant() time.Duration { return r.leaseUntil(r.lease.until) }
+
+// leaseUntil returns the longest lease that ends by a time of Now.Mono.
+func (r *Replica) leaseUntil(end time.Duration) time.Duration {
+	if end < r.now.Mono+minLease {
 		return 0
 	}
-	return min(LeaseTime, r.lease.until-r.now.Mono).Truncate(time.Millisecond)
+	return min(LeaseTime, end-r.now.Mono).Truncate(time.Millisecond)
 }
 
 // Grant is the answer to a client or library that has asked for a lease. Its durations count from now.
 type Grant struct {
 	Lease time.Duration // 0 if it gets none
 	Term  Term
-	// Quorum is what Lease would be without the term's limit. It shows how recently the granter has heard from a quorum.
+	// Quorum is what Lease would be without limits. It shows how recently the granter has heard from a quorum.
 	Quorum   time.Duration
 	Recalled bool // it must release its lease
 }
@@ -202,7 +205,11 @@ func (r *Replica) offer(id holderID, p *process) Grant {
 		p = nil
 	}
 	term, longest := r.chooseLease(p), r.longestGrant()
-	return Grant{Lease: min(term.Length, longest), Term: term, Quorum: longest}
+	offer := Grant{Lease: min(term.Length, longest), Term: term, Quorum: longest}
+	if r.lease.term.Limit != Unlimited { // the limit of a sidecar says nothing about its quorum
+		offer.Quorum = r.leaseUntil(r.lease.provedAt + LeaseTime)
+	}
+	return offer
 }
 
 // grantBelow grants that offer.
@@ -212,24 +219,24 @@ func (r *Replica) grantBelow(id holderID, p *process) Grant {
 		p.term = offer.Term
 	}
 	if offer.Lease > 0 {
-		p.holder = r.grant(id, offer.Lease)
+		p.holder = r.grant(id, offer.Lease, offer.Term)
 		p.holder.process = p
 	}
 	return offer
 }
 
-// grant makes writes wait for a holder for the time d.
-func (r *Replica) grant(id holderID, d time.Duration) *holder {
+// grant makes writes wait for a holder for the time d, which is at most the length of the term.
+func (r *Replica) grant(id holderID, d time.Duration, term Term) *holder {
 	g, t := &r.grants, id.tier()
 	h := g.byID[id]
 	if h == nil {
 		h = &holder{tier: t}
 		g.byID[id], g.list[t] = h, append(g.list[t], h)
 	}
-	if d < h.longest/2 {
+	if term.Length < h.longest*3/4 { // not for each slight change, because this prolongs the waits that are under way
 		h.longest, h.longerUntil = 0, h.until
 	}
-	h.longest, h.until = max(h.longest, d), max(h.until, r.steady()+d+leaseMargin)
+	h.longest, h.until = max(h.longest, term.Length), max(h.until, r.steady()+d+leaseMargin)
 	return h
 }
 
@@ -247,6 +254,7 @@ func (r *Replica) grantWithAnswer(p *peer, probeID uint64) {
 	case q.id == 0:
 	case p.client:
 		if asker := r.noteProbe(p); q.probeID == probeID {
+			r.grants.processes.expect(asker, r.steady()+p.renewal.within)
 			r.grantClient(p, asker, q)
 		}
 	case q.probeID == probeID:
@@ -257,7 +265,7 @@ func (r *Replica) grantWithAnswer(p *peer, probeID uint64) {
 func (r *Replica) grantNode(p *peer, q leaseRequest) {
 	d := r.grantableBeside(r.nodeID(p))
 	if d > 0 {
-		p.holder = r.grant(r.nodeID(p), d)
+		p.holder = r.grant(r.nodeID(p), d, fullTerm)
 		p.holder.peer = p
 	}
 	r.queueLease(p, q, d)
@@ -269,10 +277,7 @@ func (r *Replica) grantClient(p *peer, asker *process, q leaseRequest) {
 		return
 	}
 
-	if o := p.missedOrigin; o != nil && p.holder != nil && !p.hasConfirmed(o, p.missedNumber) {
-		r.noteLapse(p.holder.process)
-	}
-	p.missedOrigin = nil
+	r.judgeMiss(p)
 
 	g := r.grantBelow(id, asker)
 	if g.Lease > 0 {
@@ -406,8 +411,27 @@ func (r *Replica) noteMiss(h *holder, o *origin, w *wait) {
 	case h.tier == beside, r.isSlow(), r.leaseWanes():
 	case h.isLibrary(), !h.holds(r.steady()):
 		r.noteLapse(h.process)
-	default: // a sidecar that has waited out the lease of a library confirms in a moment
-		h.peer.missedOrigin, h.peer.missedNumber = o, w.number
+	case h.peer.miss.origin == nil:
+		h.peer.miss = miss{o, w.number, r.steady() + maxUsualTrip + lateAfter}
+	}
+}
+
+// miss is a record that a client has not confirmed in time, although it goes on renewing. That is a lapse unless the
+// confirmation follows by judgeAt, as that of a sidecar does when it has waited out the lease of a library.
+type miss struct {
+	origin  *origin // nil if there is none
+	number  uint64
+	judgeAt time.Duration
+}
+
+func (r *Replica) judgeMiss(p *peer) {
+	m := p.miss
+	if m.origin == nil || r.steady() < m.judgeAt {
+		return
+	}
+	p.miss = miss{}
+	if p.holder != nil && !p.hasConfirmed(m.origin, m.number) {
+		r.noteLapse(p.holder.process)
 	}
 }
 

@@ -136,9 +136,7 @@ func (r *Replica) receiveLease(p *peer, f *reader) {
 		return
 	}
 	q.lease, q.quorum, p.clients = d, d, int(clients)
-	if q.leaseID != 0 {
-		r.lease.term = fullTerm
-	}
+	r.lease.takeTerm(q, fullTerm)
 }
 
 // receiveTerm notes on a client that this lease is short or withheld.
@@ -146,8 +144,15 @@ func (r *Replica) receiveTerm(p *peer, f *reader) {
 	q, limit := p.probeWith(f.uint()), Limit(f.uintUpTo(math.MaxUint8))
 	length, quorum := f.millisUpTo(LeaseTime), f.millisUpTo(LeaseTime)
 	if f.err == nil && q != nil && r.cfg.Client {
-		q.quorum, r.lease.term = quorum, Term{length, limit}
-		r.out.Views = true
+		q.quorum, r.out.Views = quorum, true
+		r.lease.takeTerm(q, Term{length, limit})
+	}
+}
+
+// takeTerm notes the term in the answer to q, if that concerns this lease.
+func (l *lease) takeTerm(q *probe, t Term) {
+	if l.isWanted() && q.leaseID == l.id {
+		l.term = t
 	}
 }
 
@@ -183,8 +188,8 @@ func (r *Replica) takeVoterGrant(p *peer, q *probe) {
 // whether it is of any use.
 func (r *Replica) takeClientLease(q *probe) {
 	l := &r.lease
-	if q.leaseID != 0 { // otherwise it has been catching up
-		l.renewal.roundTrip = min(r.now.Mono-q.sentAt, LeaseTime)
+	if q.leaseID != 0 { // otherwise it has been catching up. A pause raises the estimate only a little
+		l.renewal.roundTrip = min(r.now.Mono-q.sentAt, 2*l.renewal.roundTrip+lateAfter, LeaseTime)
 	}
 	if l.isRenewedBy(q) {
 		l.until = max(l.until, q.sentAt+q.lease)

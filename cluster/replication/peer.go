@@ -64,8 +64,7 @@ type peer struct {
 	leaseRequest     leaseRequest // the peer's latest
 	renewal          renewal      // likewise
 	holder           *holder      // the lease that we have granted in this session, or nil
-	missedOrigin     *origin      // with missedNumber, what it has not confirmed in time since its last renewal
-	missedNumber     uint64
+	miss             miss
 	progress         map[*origin]*progress
 	quiet, sentQuiet bool          // the peer, and this node as last sent, approves nothing: see [Replica.Quiet]
 	holders          []holderID    // the nodes that hold the peer's lease

@@ -32,7 +32,7 @@ type processes struct {
 
 	reviewAt, reviewedAt time.Duration // reviewAt is 0 while nobody is expected
 	atRisk               int           // how many have a lease, and a reason for a short one
-	ownDelay             time.Duration // the longest by which a review has been late, until slowUntil
+	ownDelay             time.Duration // the longest by which a step has been late, until slowUntil
 	slowUntil            time.Duration
 }
 
@@ -54,6 +54,7 @@ type process struct {
 	since, askedAt time.Duration // of its first and latest requests
 	dueAt          time.Duration // of its next one; 0 if none is expected
 	wasLate        bool          // the latest one was
+	polls          int           // how many of a library's are being held
 	roundTrip      time.Duration
 
 	debt, chargedAt time.Duration
@@ -64,6 +65,14 @@ func (p *process) isYoung() bool { return p.askedAt-p.since < LeaseTime }
 
 // isActive reports whether the process has asked recently.
 func (p *process) isActive(now time.Duration) bool { return now-p.askedAt < LeaseWait }
+
+// lapsesAt returns the end of the lease that the process has had since its latest request, if it has not released that.
+func (p *process) lapsesAt() (time.Duration, bool) {
+	if h := p.holder; h != nil && h.state == leaseActive && h.until > p.askedAt {
+		return h.until, true
+	}
+	return 0, false
+}
 
 func (p *process) debtAt(now time.Duration) time.Duration {
 	return max(0, p.debt-(now-p.chargedAt)/debtDecay)
@@ -84,10 +93,12 @@ func (p *process) arrive(now time.Duration, leaseID uint64) {
 	p.leaseID, p.askedAt, p.dueAt = leaseID, now, 0
 }
 
-// expect notes when the next request of p is due.
+// expect notes when the next request of p is due, unless p is nil.
 func (s *processes) expect(p *process, at time.Duration) {
-	p.dueAt = at
-	s.reviewBy(at + lateAfter)
+	if p != nil {
+		p.dueAt = at
+		s.reviewBy(at + lateAfter)
+	}
 }
 
 func (s *processes) reviewBy(at time.Duration) {
@@ -114,13 +125,18 @@ func (r *Replica) notePoll(l Library) {
 	if p.dueAt != 0 { // a pause raises the estimate only a little
 		p.roundTrip = max(0, min(p.roundTrip+min(now-p.dueAt, lateAfter), maxUsualTrip))
 	}
-	p.address = l.Address
+	p.address, p.polls = l.Address, p.polls+1
 	p.arrive(now, l.ID)
 }
 
-// noteAnswer notes that a library must poll again.
+// noteAnswer notes that a library must poll again, unless it has already given up this poll for another.
 func (r *Replica) noteAnswer(e Answered) {
-	if p := r.libraryProcess(e.Library); p != nil {
+	p := r.libraryProcess(e.Library)
+	if p == nil {
+		return
+	}
+	p.polls = max(0, p.polls-1)
+	if p.polls == 0 {
 		r.grants.processes.expect(p, r.steady()+e.Pause+p.roundTrip)
 	}
 }
@@ -141,7 +157,6 @@ func (r *Replica) noteProbe(from *peer) *process {
 	if p != nil {
 		p.arrive(now, from.leaseRequest.id)
 		p.peer, p.address, p.roundTrip = from.id, from.address, from.renewal.roundTrip
-		s.expect(p, now+from.renewal.within)
 	}
 	return p
 }
@@ -152,7 +167,9 @@ func (r *Replica) reviewProcesses() {
 	if s.reviewAt != 0 && now >= s.reviewAt {
 		from, to := s.reviewedAt, s.reviewAt
 		s.reviewedAt, s.reviewAt = now, 0
-		r.reviewSelf(now - to)
+		if r.leaseWanes() {
+			s.slowUntil = now + slowFor
+		}
 		r.countAtRisk()
 
 		excused := r.isSlow() || s.mostAreLate(now)
@@ -172,32 +189,29 @@ func (r *Replica) reviewProcess(p *process, from, to time.Duration, excused bool
 	case p.dueAt == 0:
 		return
 	case now < lateAt:
+	case from >= lateAt+LeaseWait: // one absence costs no more than it could cost a write
+		return
 	case p.term.Limit == LimitNew, g.hasEnded(holderID{id: p.leaseID}): // it may be gone for good, at no cost
 		p.dueAt = 0
-		return
-	case from >= lateAt+LeaseWait: // one absence costs no more than it could cost a write
 		return
 	case !excused:
 		late := max(0, min(to, lateAt+LeaseWait)-max(from, lateAt))
 		p.debt, p.chargedAt = min(p.debtAt(now)+late, maxDebt), now
-		if h := p.holder; h != nil && h.state == leaseActive && from < h.until && h.until <= now {
+		if at, ok := p.lapsesAt(); ok && from < max(at, lateAt) && at <= now {
 			r.noteLapse(p)
 		}
 	}
 	g.processes.reviewBy(lateAt)
 }
 
-// reviewSelf notes whether this replica is the reason why its holders seem late.
-func (r *Replica) reviewSelf(delay time.Duration) {
+// noteOwnDelay notes whether this step comes late for the leases, so that the holders only seem late.
+func (r *Replica) noteOwnDelay() {
 	s := &r.grants.processes
 	if !r.isSlow() {
 		s.ownDelay = 0
 	}
-	if delay > lateAfter {
-		s.ownDelay = min(max(s.ownDelay, delay), LeaseTime)
-	}
-	if delay > lateAfter || r.leaseWanes() {
-		s.slowUntil = r.steady() + slowFor
+	if delay := r.now.Mono - r.leaseDue; delay > lateAfter {
+		s.ownDelay, s.slowUntil = min(max(s.ownDelay, delay), LeaseTime), r.steady()+slowFor
 	}
 }
 
@@ -232,10 +246,11 @@ func (r *Replica) countAtRisk() {
 	}
 }
 
-// sweep forgets the processes that have stopped asking, and owe nothing.
+// sweep forgets the processes that have stopped asking, and owe nothing or take up scarce room.
 func (s *processes) sweep(now time.Duration) {
+	isScarce := len(s.list) > maxHolders/2
 	s.list = slices.DeleteFunc(s.list, func(p *process) bool {
-		isOver := now > p.askedAt+forgetHolder && p.debtAt(now) == 0
+		isOver := now > p.askedAt+forgetHolder && (isScarce || p.debtAt(now) == 0)
 		if isOver {
 			delete(s.byID, p.processID)
 		}

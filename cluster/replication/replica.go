@@ -155,6 +155,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		reads:            quorumReads{answered: make(map[string]uint64)},
 		lease:            newLease(&cfg),
 		grants:           newGrants(),
+		leaseDue:         math.MaxInt64,
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}
@@ -210,6 +211,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.startedAt = cmp.Or(r.startedAt, now.Mono)
 	_, r.inTick = e.(Tick)
 	r.dropGossipPeers(r.gossipPeerExpired)
+	r.noteOwnDelay()
 
 	switch e := e.(type) {
 	case Connected:

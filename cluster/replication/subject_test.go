@@ -14,6 +14,7 @@ type subject struct {
 	feed     uint64
 	sessions PeerID
 	probes   uint64
+	players  uint64
 	diskSlow bool // journal writes do not become durable
 }
 
@@ -88,9 +89,12 @@ func (s *subject) timeUntil(done func() bool) time.Duration {
 }
 
 // join connects a peer.
-func (s *subject) join(h hello) PeerID {
+func (s *subject) join(h hello) PeerID { return s.joinAs(h, "") }
+
+// joinAs connects a peer with a credential.
+func (s *subject) joinAs(h hello, credential string) PeerID {
 	s.sessions++
-	s.step(Connected{Peer: s.sessions, Name: h.name, Client: h.client})
+	s.step(Connected{Peer: s.sessions, Name: h.name, Client: h.client, Credential: credential})
 	h.version = protocolVersion
 	s.step(Received{s.sessions, buildMessage(func(w *writer) {
 		w.hello(h)
@@ -175,13 +179,14 @@ func (s *subject) hearRecord(from PeerID) Outputs {
 
 // sent returns the frames of one type among those that a peer is sent now. As for a host, that is nothing unless the
 // replica has asked for it.
-func (s *subject) sent(to PeerID, kind frameType) (frames []reader) {
+func (s *subject) sent(to PeerID, kind frameType) []reader { return s.sentByType(to)[kind] }
+
+func (s *subject) sentByType(to PeerID) map[frameType][]reader {
+	frames := make(map[frameType][]reader)
 	for s.peers[to].fillPending {
 		in := reader{b: s.Fill(s.now, to, nil)}
 		for t, f, ok := in.next(); ok; t, f, ok = in.next() {
-			if t == kind {
-				frames = append(frames, f)
-			}
+			frames[t] = append(frames[t], f)
 		}
 	}
 	return frames
@@ -227,13 +232,17 @@ func (s *subject) nextProbe(to PeerID) question {
 
 // answer answers a probe, and grants a lease unless that is 0.
 func (s *subject) answer(q question, lease time.Duration) Outputs {
+	return s.step(Received{q.to, s.answerFrames(q, lease)})
+}
+
+func (s *subject) answerFrames(q question, lease time.Duration) []byte {
 	n := len(s.voters.Names)
 	fields := append([]uint64{q.id, uint64(s.now.Wall), uint64(s.now.Guarded), uint64(n)}, make([]uint64, n+1)...)
 	message := uintFrame(frameAnswer, fields...)
 	if lease > 0 {
 		message = append(message, uintFrame(frameLease, q.id, uint64(lease.Milliseconds()), 0)...)
 	}
-	return s.step(Received{q.to, message})
+	return message
 }
 
 // renew has a node grant a full lease with the answer to the next probe, and returns that probe.

@@ -70,19 +70,20 @@ func (r *Replica) chooseLease(p *process) Term {
 		time.Duration(s.atRisk)*renewalsPerLease*renewalGap,
 	).Truncate(time.Millisecond)
 
-	switch own := r.lease.term; {
+	term := fullTerm
+	switch {
 	case debt >= withheldDebt:
-		return Term{0, LimitLate}
-	case own.Limit != Unlimited && own.Length <= short:
-		return Term{own.Length, LimitSidecar}
+		term = Term{0, LimitLate}
 	case short >= LeaseTime:
-		return fullTerm
 	case now < lapse.youngUntil && p.isYoung() && p.holder == nil:
-		return Term{0, LimitNew}
+		term = Term{0, LimitNew}
 	case debt >= shortDebt:
-		return Term{short, LimitLate}
+		term = Term{short, LimitLate}
 	case now < lapse.until:
-		return Term{short, LimitExpired}
+		term = Term{short, LimitExpired}
 	}
-	return fullTerm
+	if own := r.lease.term; own.Length < term.Length {
+		return Term{own.Length, LimitSidecar}
+	}
+	return term
 }

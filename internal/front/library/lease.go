@@ -2,7 +2,6 @@ package library
 
 import (
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
@@ -69,14 +68,25 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 	}
 
 	l = lease{granter: feed.Granter(), library: view.Library{ID: id, Address: req.From}, began: time.Now()}
-	if name := req.Header[headerName]; name != nil { // a copy, so that a long header is not retained
-		l.library.Name = strings.Clone(name[0][:min(len(name[0]), maxNameBytes)])
+	if name := req.Header[headerName]; name != nil {
+		l.library.Name = cleanName(name[0])
 	}
 	if req.Caller != nil {
 		l.library.Credential = req.Caller.Name
 	}
 	l.hold, l.changed = l.granter.Poll(l.library, q.from.Position)
 	return l, nil
+}
+
+// cleanName returns a copy of a name that is short, and safe in a terminal and in a protobuf string.
+func cleanName(name string) string {
+	b := []byte(name[:min(len(name), maxNameBytes)])
+	for i, c := range b {
+		if c <= ' ' || c > '~' {
+			b[i] = '_'
+		}
+	}
+	return string(b)
 }
 
 func (l *lease) isWanted() bool { return l.library.ID != 0 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/devissuer"
@@ -115,6 +116,65 @@ func TestReleaseBeforeFirstPoll(t *testing.T) {
 	first := poll(f, t, syncResponse{}, "Revokd-Release", leaseID)
 	if s := poll(f, t, first, "Revokd-Lease", leaseID); s.LeaseMS != 0 {
 		t.Errorf("lease_ms = %d, want none", s.LeaseMS)
+	}
+}
+
+// runNode lets d pass in small steps, so that the node does not take it for a pause of its own.
+func runNode(f *apitest.Fixture, d time.Duration) {
+	const step = 50 * time.Millisecond
+	for range d / step {
+		f.Clock.Advance(step)
+		f.Node.Granter().Release(1) // any event makes it look at the time
+	}
+}
+
+// An answer names the limit of a short or withheld lease, and says how long the lease would last without it.
+func TestAnswerNamesTheLimit(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	s := takeLease(f, t)
+	if s.Limit != "" || s.QuorumMS != 0 {
+		t.Errorf("answer = %+v, want no limit and no quorum_ms with a full lease", s)
+	}
+	runNode(f, replication.LeaseWait+replication.SlowConfirmation)
+
+	// The time for which the call is held adds to both durations.
+	if s := poll(f, t, s, "Revokd-Lease", leaseID); s.Limit != "late" || s.QuorumMS-s.LeaseMS != 2500-600 {
+		t.Errorf("answer = %+v, want the limit late, with 600 of 2500 ms", s)
+	}
+	s = poll(f, t, s, "Revokd-Lease", "00000000000000cd")
+	if s.Limit != "new" || s.LeaseMS != 0 || s.QuorumMS < 2500+250 {
+		t.Errorf("answer = %+v, want the limit new, no lease, and 2500 ms after a hold of 250 ms", s)
+	}
+	if s = callSync(f, t, s, ""); s.Limit != "" || s.QuorumMS != 0 {
+		t.Errorf("answer = %+v, want no limit and no quorum_ms for a call that asks for no lease", s)
+	}
+}
+
+// The node knows a process by its name, whatever the id of its lease.
+func TestLatenessFollowsTheName(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	s := callSync(f, t, syncResponse{}, "")
+	poll(f, t, s, "Revokd-Lease", leaseID, "Revokd-Name", "web-1")
+	runNode(f, time.Second)
+
+	late := poll(f, t, s, "Revokd-Release", leaseID, "Revokd-Lease", "00000000000000cd", "Revokd-Name", "web-1")
+	other := poll(f, t, s, "Revokd-Lease", "00000000000000ef", "Revokd-Name", "web-2")
+	if late.Limit != "late" || other.Limit != "" {
+		t.Errorf("the limits are %q and %q, want late for the same name, and none for another", late.Limit, other.Limit)
+	}
+}
+
+// A name is shown to operators, and one that is no UTF-8 would fail their whole call.
+func TestNameIsCleaned(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	s := callSync(f, t, syncResponse{}, "")
+	poll(f, t, s, "Revokd-Lease", leaseID, "Revokd-Name", "web-1.a \t\xff"+strings.Repeat("x", 1000))
+	want := "web-1.a___" + strings.Repeat("x", 118)
+	if got := f.Node.Followers(); len(got) != 1 || got[0].Name != want {
+		t.Errorf("Followers() = %+v, want one with the name %s", got, want)
 	}
 }
 

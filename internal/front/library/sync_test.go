@@ -24,6 +24,8 @@ type syncResponse struct {
 	Lagging  bool
 	Cluster  bool
 	Recall   bool
+	Limit    string
+	QuorumMS int   `json:"quorum_ms"`
 	NoQuorum bool  `json:"no_quorum"`
 	LeaseMS  int   `json:"lease_ms"`
 	PauseMS  int   `json:"pause_ms"`

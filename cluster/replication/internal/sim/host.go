@@ -22,6 +22,7 @@ type host struct {
 	name          string
 	id            uint64
 	client        bool
+	credential    string // of a client
 	incarnationID replication.Incarnation
 	rng           *rand.Rand
 	links         []*link
@@ -254,7 +255,8 @@ func (h *host) schedule(d time.Duration, do func()) {
 func (h *host) openSession(s *session) {
 	s.open, h.hasLeaseFile = true, true
 	h.sessions[s.id] = s
-	h.step(replication.Connected{Peer: s.id, Name: s.remote.name, Client: s.remote.client})
+	far := s.remote
+	h.step(replication.Connected{Peer: s.id, Name: far.name, Client: far.client, Credential: far.credential})
 }
 
 // step passes an event to the replica, carries out its outputs, and checks the invariants.

@@ -51,9 +51,11 @@ func (w *World) noteApproved(wr *write) {
 
 	for _, h := range w.hosts {
 		h.checkLease()
+		w.countTerm(h.replica.Term())
 	}
 	for _, l := range w.libraries {
 		l.checkLease()
+		w.countTerm(l.term)
 	}
 }
 
@@ -116,15 +118,15 @@ func (h *host) resign(linger time.Duration, stopped func()) {
 	wait()
 }
 
-// describeUnleased names a process that runs without a lease, or returns "".
-func (w *World) describeUnleased() string {
+// describeUnleased names a process that runs without a lease and is no exception, or returns "".
+func (w *World) describeUnleased(except ...string) string {
 	for _, h := range w.hosts {
-		if !h.leased() {
+		if !h.leased() && !slices.Contains(except, h.name) {
 			return h.name + " has no lease"
 		}
 	}
 	for _, l := range w.libraries {
-		if l.up && !l.leased() {
+		if l.up && !l.leased() && !slices.Contains(except, l.name) {
 			return fmt.Sprintf("%s has no lease of %s", l.name, l.host.name)
 		}
 	}

@@ -16,17 +16,21 @@ const (
 	slowWrite    = replication.LeaseWait + promptWrite // while a quorum is connected
 )
 
+// recovery is the time within which a prompt process gets a lease, however late it has been.
+const recovery = 65 * time.Second
+
 // RunLeases simulates a cluster with leases. It has one to five nodes, of which some may not vote, and clients and
-// libraries. It runs in three parts:
+// libraries. It runs in four parts:
 //
 //  1. Without faults, all hold their leases without a gap, and writes are prompt.
-//  2. No write waits out a lease in a rolling restart, or more than one while processes fail one after another.
-//  3. Faults of all kinds occur at once. Afterwards all writes return, and all get leases again.
+//  2. A node that stalls gets nobody blamed, or a holder that keeps failing costs the others little.
+//  3. No write waits out a lease in a rolling restart, or more than one while processes fail one after another.
+//  4. Faults of all kinds occur at once. Afterwards all writes return, and all get leases again.
 func RunLeases(seed uint64) Result {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	w := New(Options{
 		Seed: seed, Leases: true, Nodes: 1 + int(seed%5), Clients: 1 + rng.IntN(3), Gossip: seed%2 == 1,
-		drifts: true,
+		drifts: true, sharesCredentials: true,
 	})
 	w.settleVoters()
 	for range 1 + rng.IntN(3) {
@@ -43,6 +47,11 @@ func RunLeases(seed uint64) Result {
 	w.keyCount, w.maxWait = uint64(3+rng.IntN(30)), promptWrite
 	w.startChecks()
 	w.runWithoutGaps(3 * time.Second)
+	if seed%3 == 0 {
+		w.stallNode()
+	} else {
+		w.failRepeatedly()
+	}
 	if seed%2 == 0 {
 		w.restartInTurn()
 	} else {
@@ -50,6 +59,9 @@ func RunLeases(seed uint64) Result {
 	}
 
 	w.maxWait, w.faultsOff = 0, false
+	if seed%3 == 0 { // not by chance, so that a few seeds surely have one
+		w.switchVersion(w.randomHost(), 100*time.Millisecond)
+	}
 	for end := w.now + 15*time.Second; w.now < end; {
 		w.injectLeaseFault()
 		w.run(w.now + w.randomDuration(0, 600*time.Millisecond))
@@ -58,7 +70,7 @@ func RunLeases(seed uint64) Result {
 	w.run(w.now + longFault)
 	w.checksOff = true
 	w.healAndCheck(20 * time.Second)
-	w.await(40*time.Second, "not settled", w.describeUnsettled) // a ban lasts 30 s
+	w.await(recovery, "not settled", w.describeUnsettled)
 	return w.Result()
 }
 
@@ -92,11 +104,11 @@ func (w *World) startChecks() {
 	w.after(w.randomDuration(0, 150*time.Millisecond), w.startChecks)
 }
 
-// runWithoutGaps lets d pass, and verifies that nobody is without a lease meanwhile.
-func (w *World) runWithoutGaps(d time.Duration) {
+// runWithoutGaps lets d pass, and verifies that nobody is without a lease meanwhile, except for the named.
+func (w *World) runWithoutGaps(d time.Duration, except ...string) {
 	for end := w.now + d; w.now < end; w.run(w.now + 5*time.Millisecond) {
-		if why := w.describeUnleased(); why != "" {
-			w.failf("without a fault, %s", why)
+		if why := w.describeUnleased(except...); why != "" {
+			w.failf("without a fault of its own, %s", why)
 			return
 		}
 	}
@@ -137,7 +149,7 @@ func (w *World) failInTurn() {
 			h.pausedUntil = w.now + d
 		}
 		w.run(w.now + d + slowWrite)
-		w.await(40*time.Second, "not settled", w.describeUnsettled)
+		w.await(recovery, "not settled", w.describeUnsettled)
 	}
 }
 
@@ -151,7 +163,7 @@ func (w *World) injectLeaseFault() {
 	link := w.links[w.rng.IntN(len(w.links))]
 	w.addToTrace(9)
 
-	switch k := w.rng.IntN(20); {
+	switch k := w.rng.IntN(21); {
 	case k < 1:
 		w.injectFaults(w.now + 200*time.Millisecond)
 	case k < 3:
@@ -187,6 +199,9 @@ func (w *World) injectLeaseFault() {
 		l.pausedUntil = w.now + d
 	case k < 19:
 		l.move(h)
+	case k < 20:
+		l.stuck = true
+		w.after(d, func() { l.stuck = false })
 	default:
 		l.stop(w.chance(0.5))
 		w.after(d, l.start)

@@ -11,9 +11,12 @@ import (
 // library is a process that polls the feed of a node or sidecar, as docs/contributing/sync.md specifies. In place of a
 // cache it has all records of that feed.
 type library struct {
-	w     *World
-	name  string
-	clock clock
+	w          *World
+	name       string
+	credential string
+	clock      clock
+	hosts      []*host // that it may poll
+	starts     int
 
 	up          bool
 	pausedUntil time.Duration // it is frozen or cut off until then
@@ -27,40 +30,41 @@ type library struct {
 
 	id      uint64
 	until   time.Duration // on its clock
-	checked int           // how many of World.approved checkLease has checked
+	term    replication.Term
+	checked int // how many of World.approved checkLease has checked
 }
 
 // poll is a call of a library, and its answer.
 type poll struct {
+	replication.Library
 	library       *library
-	id            uint64
 	run, position int
 	sentAt        time.Duration // on the library's clock
 	arrivedAt     time.Duration // on the host's steady clock
 
-	changes  []replication.Record
-	lease    time.Duration
-	recalled bool
+	changes []replication.Record
+	replication.Grant
 }
 
-func (q *poll) asker() replication.Library {
-	return replication.Library{ID: q.id, Name: q.library.name}
-}
+// pollGrace is how much longer a library waits for an answer than its host may hold the poll.
+const pollGrace = 300 * time.Millisecond
 
-// pollTimeout is the longest time for which a host holds a poll, and the library's patience.
-const pollTimeout = replication.LeaseTime/2 + 300*time.Millisecond
-
-func (w *World) addLibrary(h *host) {
-	l := &library{w: w, name: fmt.Sprintf("l%d", len(w.libraries)+1), host: h}
+func (w *World) addLibrary(h *host) *library {
+	l := &library{w: w, name: fmt.Sprintf("l%d", len(w.libraries)+1), host: h, hosts: w.hosts}
+	l.credential = w.randomCredential(l.name)
 	l.clock = clock{zero: -time.Hour, drift: w.randomDrift()}
 	w.libraries = append(w.libraries, l)
 	l.start()
+	return l
 }
+
+func (l *library) randomHost() *host { return l.hosts[l.w.rng.IntN(len(l.hosts))] }
 
 func (l *library) leased() bool { return l.up && l.clock.read(l.w.now) < l.until }
 
 func (l *library) start() {
-	l.up = true
+	l.up, l.stuck, l.starts = true, false, l.starts+1
+	l.term = replication.Term{Length: replication.LeaseTime}
 	l.move(l.host)
 }
 
@@ -111,16 +115,21 @@ func (l *library) schedule(d time.Duration, q *poll, do func()) {
 
 func (l *library) sendPoll() {
 	w, h := l.w, l.host
-	q := &poll{library: l, id: l.id, run: l.run, position: l.position, sentAt: l.clock.read(w.now)}
+	q := &poll{library: l, run: l.run, position: l.position, sentAt: l.clock.read(w.now)}
+	q.Library = replication.Library{ID: l.id, Name: fmt.Sprint(l.name, "-", l.starts), Credential: l.credential}
 	l.poll = q
 	l.call(h, func() { h.receivePoll(q) })
-	l.schedule(pollTimeout, q, func() { l.move(w.randomHost()) })
+	hold := max(replication.RenewEvery, (l.until-q.sentAt)/2)
+	l.schedule(hold+pollGrace, q, func() { l.move(l.randomHost()) })
 }
 
 func (l *library) receiveAnswer(q *poll) {
 	if l.run != 0 && l.run != q.run {
 		l.move(l.host)
 		return
+	}
+	if q.ID != 0 {
+		l.term = q.Term
 	}
 	if l.stuck {
 		l.schedule(100*time.Millisecond, q, l.sendPoll)
@@ -134,11 +143,11 @@ func (l *library) receiveAnswer(q *poll) {
 	if l.w.mutant == "library-lease-from-answer" {
 		q.sentAt = l.clock.read(l.w.now)
 	}
-	if q.lease > 0 {
-		l.until = max(l.until, q.sentAt+q.lease)
+	if q.Lease > 0 {
+		l.until = max(l.until, q.sentAt+q.Lease)
 		l.checkLease()
 	}
-	if q.recalled {
+	if q.Recalled {
 		l.release()
 	}
 	l.sendPoll()
@@ -148,15 +157,15 @@ func (l *library) receiveAnswer(q *poll) {
 func (h *host) receivePoll(q *poll) {
 	q.arrivedAt = h.clock.steady(h.w.now)
 	if q.run != h.startCount {
-		q.id, q.run, q.position = 0, h.startCount, 0
+		q.ID, q.run, q.position = 0, h.startCount, 0
 		h.answerPoll(q)
 		return
 	}
 
 	hold := replication.RenewEvery
-	if q.id != 0 {
-		h.step(replication.Polled{Library: q.asker(), Position: uint64(q.position)})
-		hold = h.replica.HoldPoll(q.asker())
+	if q.ID != 0 {
+		h.step(replication.Polled{Library: q.Library, Position: uint64(q.position)})
+		hold = h.replica.HoldPoll(q.Library)
 	}
 	if q.position < len(h.feed) {
 		hold = 0
@@ -168,7 +177,7 @@ func (h *host) receivePoll(q *poll) {
 // wakePolls ends the polls that have new changes or, if ask is set, that the replica wants ended.
 func (h *host) wakePolls(ask bool) {
 	isDue := func(q *poll) bool {
-		return q.position < len(h.feed) || ask && q.id != 0 && h.replica.HoldPoll(q.asker()) == 0
+		return q.position < len(h.feed) || ask && q.ID != 0 && h.replica.HoldPoll(q.Library) == 0
 	}
 	if slices.ContainsFunc(h.polls, isDue) {
 		h.schedule(time.Microsecond, func() { h.endPolls(isDue) })
@@ -187,16 +196,15 @@ func (h *host) endPolls(which func(*poll) bool) {
 
 func (h *host) answerPoll(q *poll) {
 	w, l := h.w, q.library
-	if q.id != 0 {
-		h.step(replication.Answered{Library: q.asker()})
-		g := h.replica.Grant(q.asker())
-		q.lease, q.recalled = g.Lease, g.Recalled
+	if q.ID != 0 {
+		h.step(replication.Answered{Library: q.Library})
+		q.Grant = h.replica.Grant(q.Library)
 	}
-	if q.lease > 0 {
-		q.lease += h.clock.steady(w.now) - q.arrivedAt
+	if q.Lease > 0 {
+		q.Lease += h.clock.steady(w.now) - q.arrivedAt
 		h.hasLeaseFile = true
 	}
 	q.changes = h.feed[q.position:]
-	w.addToTrace(8, h.id, uint64(q.lease), uint64(len(q.changes)))
+	w.addToTrace(8, h.id, uint64(q.Lease), uint64(len(q.changes)))
 	l.schedule(w.randomDuration(w.latency[0], w.latency[1]), q, func() { l.receiveAnswer(q) })
 }

@@ -92,6 +92,8 @@ func (r *Result) Add(o *Result) {
 
 	r.Approved += o.Approved
 	r.Delayed += o.Delayed
+	r.Short += o.Short
+	r.Withheld += o.Withheld
 	r.Current += o.Current
 	r.Reads += o.Reads
 	r.Resigns += o.Resigns
@@ -111,5 +113,6 @@ func (r Result) String() string {
 		fmt.Sprintf(", %d crashes before an fsync, %d in a pull of own records", r.Unsynced, r.InPull) +
 		fmt.Sprintf(", %d in a scan, %d retries", r.InScan, r.Retries) +
 		fmt.Sprintf(", %d approved (%d late), %d looked up under leases", r.Approved, r.Delayed, r.Current) +
+		fmt.Sprintf(", %d short and %d withheld leases", r.Short, r.Withheld) +
 		fmt.Sprintf(", %d quorum reads, %d graceful stops, %d changes of voters", r.Reads, r.Resigns, r.Changes)
 }

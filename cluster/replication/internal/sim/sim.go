@@ -44,6 +44,8 @@ type Options struct {
 	large bool
 	// drifts makes clocks run at different rates.
 	drifts bool
+	// sharesCredentials gives most clients and libraries the same credential. Otherwise each has its own.
+	sharesCredentials bool
 }
 
 // Result holds the counters and failures of a run.
@@ -79,6 +81,8 @@ type Result struct {
 	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
 	Approved int    // writes that no lease kept from returning any longer
 	Delayed  int    // those of them that had waited for more than half a lease
+	Short    int    // short leases of clients and libraries, counted at each approval
+	Withheld int    // likewise
 	Current  uint64 // approved writes looked up at the holder of a lease, or after a quorum read
 	Reads    int    // quorum reads
 	Resigns  int    // graceful stops
@@ -308,6 +312,9 @@ func (w *World) addHost(name string, id uint64, client bool) *host {
 	}
 	h.incarnationID = h.newIncarnation()
 	h.clock.drift = w.randomDrift()
+	if client {
+		h.credential = w.randomCredential(name)
+	}
 	w.hosts = append(w.hosts, h)
 	w.byName[name] = h
 	return h

@@ -85,6 +85,8 @@ func TestLeasesHoldUnderRandomFaults(t *testing.T) {
 	// The runs prove something only if writes have waited for leases, and each kind of fault has occurred.
 	wantAtLeast(t, "Approved", total.Approved, 100*n)
 	wantAtLeast(t, "Delayed", total.Delayed, 10*n)
+	wantAtLeast(t, "Short", total.Short, 100*n)
+	wantAtLeast(t, "Withheld", total.Withheld, 10*n)
 	wantAtLeast(t, "Current", total.Current, 1000*n)
 	wantAtLeast(t, "Reads", total.Reads, n)
 	wantAtLeast(t, "Resigns", total.Resigns, n)

@@ -122,8 +122,8 @@ func (r *Replica) notePoll(l Library) {
 	if p == nil {
 		return
 	}
-	if p.dueAt != 0 { // a pause raises the estimate only a little
-		p.roundTrip = max(0, min(p.roundTrip+min(now-p.dueAt, lateAfter), maxUsualTrip))
+	if trip := p.roundTrip + now - p.dueAt; p.dueAt != 0 && trip <= maxUsualTrip+lateAfter { // or else it has paused
+		p.roundTrip = max(0, min(trip, p.roundTrip+lateAfter, maxUsualTrip))
 	}
 	p.address, p.polls = l.Address, p.polls+1
 	p.arrive(now, l.ID)

@@ -138,6 +138,19 @@ func TestRoundTripOfALibrary(t *testing.T) {
 	}
 }
 
+func TestPausesOfALibraryAreNoRoundTrips(t *testing.T) {
+	g := newGranter(t)
+	p := g.newLibrary("app")
+	p.vanish()
+	for _, d := range []time.Duration{500, 500, 250} {
+		g.pass(d * time.Millisecond)
+		p.vanish()
+	}
+	if p.got.Term != lateTerm {
+		t.Errorf("the term is %+v, want %+v", p.got.Term, lateTerm)
+	}
+}
+
 // A client that catches up asks for no lease, and has no room for further probes.
 func TestClientThatAsksForNoLeaseIsNotLate(t *testing.T) {
 	g := newGranter(t)
@@ -158,10 +171,11 @@ func TestStalledGranterChargesNobody(t *testing.T) {
 		for range 3 {
 			p.vanish()
 			g.revoke()
-			g.stall(2 * LeaseWait)
+			g.stall(2 * time.Second)
 			g.pass(time.Second) // it works off its backlog
 			p.wantTerm("after a stall", fullTerm)
 		}
+		g.wantLapses("after the stalls")
 
 		g.takeLapse(lapse{}, lapseNews{credential: "app"})
 		g.play(slowFor-time.Second-playEvery, p)

@@ -7,8 +7,9 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// shortWrite is the limit of a write's wait while only holders of short leases fail.
-const shortWrite = 700*time.Millisecond + promptWrite
+// shortWrite is the limit of a write's wait while only holders of short leases fail. A library that seems
+// far away has one of 800 ms.
+const shortWrite = 900*time.Millisecond + promptWrite
 
 // sharedCredential is that of most clients and libraries in a random run. The others have one of their own.
 const sharedCredential = "app"

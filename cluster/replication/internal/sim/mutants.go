@@ -60,6 +60,7 @@ var Mutants = map[string]string{
 	"quorum-for-lease":          "a client takes the lease that it would get without its limit",
 	// Granting one
 	"short-lease-ends-full": "a short lease ends the full one before it",
+	"lapses-untold":         "each node learns of lapses by a long wait of its own",
 	"lease-without-margin":  "a granter waits no longer than the lease lasts",
 	"grant-by-wall-clock":   "a jump of the granter's wall clock ends a lease",
 	"lease-uncapped":        "a lease outlasts that of its granter",

@@ -263,7 +263,10 @@ func TestLapsesAreRelayedBetweenSidecars(t *testing.T) {
 	g.wantNews("after the news", node, news)
 	g.wantNews("after the news", stranger.session)
 
-	g.pass(tellEvery)
+	g.pass(tellEvery - time.Millisecond)
+	g.step(Received{from.session, claim})
+	g.wantNews("within a minute", node)
+	g.pass(time.Millisecond)
 	g.step(Received{node, lapseFrame(news)})
 	g.wantNews("after news from another node", sibling.session, news)
 	g.wantNews("after news from another node", node)

@@ -90,6 +90,29 @@ func TestDebtorsDoNotCrowdOthersOut(t *testing.T) {
 	g.newLibrary("app").wantTerm("when it is gone", fullTerm)
 }
 
+// Followers has those with a lease, and those that have recently been refused one.
+func TestFollowers(t *testing.T) {
+	g := newGranter(t)
+	healthy, gone, late := g.newPlayer("app", true), g.newLibrary("app"), g.newLibrary("other")
+	late.pause(LeaseWait)
+	late.pause(LeaseWait)
+	late.vanish()
+	gone.renew()
+	gone.release()
+	healthy.renew()
+	want := []Holder{
+		{Name: late.Name, Credential: "other", Term: withheldTerm},
+		{Peer: healthy.session, Name: healthy.Name, Credential: "app", Term: fullTerm, Left: LeaseWait},
+	}
+	if got := g.Followers(); !slices.Equal(got, want) {
+		t.Errorf("Followers() = %+v, want %+v", got, want)
+	}
+	g.play(forgetHolder, healthy)
+	if got := g.Followers(); !slices.Equal(got, want[1:]) {
+		t.Errorf("later, Followers() = %+v, want %+v", got, want[1:])
+	}
+}
+
 func TestLibrariesWithoutNamesAreToldApart(t *testing.T) {
 	g := newGranter(t)
 	late, prompt := g.newLibrary("app"), g.newLibrary("app")
@@ -234,6 +257,13 @@ func TestNobodyIsChargedWhenMostAreLate(t *testing.T) {
 		want         Term
 	}{{fewLate, 0, withheldTerm}, {fewLate + 1, fewLate, fullTerm}, {fewLate + 1, fewLate + 1, withheldTerm}} {
 		g := newGranter(t)
+		for range fewLate { // those that are gone do not count
+			gone := g.newLibrary("app")
+			gone.renew()
+			gone.release()
+		}
+		g.pass(LeaseWait)
+
 		var all []*player
 		for range tt.late + tt.prompt {
 			all = append(all, g.newPlayer("app", true))

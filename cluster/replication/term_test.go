@@ -21,9 +21,9 @@ func TestLimitsHaveWords(t *testing.T) {
 func TestRenewalsHaveABudget(t *testing.T) {
 	for n, want := range map[int]Term{200: expiredTerm, 400: {1200 * time.Millisecond, LimitExpired}, 834: fullTerm} {
 		g := newGranter(t)
+		g.newLibrary("other").renew()
 		var p *player
 		for range n {
-			g.newLibrary("other").renew()
 			p = g.newLibrary("app")
 			p.renew()
 		}

@@ -277,7 +277,7 @@ func (r *replicator) run(ctx context.Context) error {
 			r.load.noteTick(due, r.n.cfg.Clock.Mono())
 			r.step(replication.Tick{})
 			r.closeSilentSessions()
-			r.leases.granter.LogExpired(r.n.log)
+			r.leases.granter.Log(r.n.log)
 		}
 		r.mu.Lock()
 		r.scheduleTick(r.core.Deadline())

@@ -69,7 +69,7 @@ func (m *mirror) tick(ctx context.Context) {
 		m.mu.Unlock()
 
 		m.logStatus()
-		m.granter.LogExpired(m.log)
+		m.granter.Log(m.log)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// mixedCluster reports a node with two replicas and a library, and an unreachable one.
+// mixedCluster reports a node of 0.10 with two replicas and a library, an unreachable one, and one that states
+// limits.
 type mixedCluster struct {
 	revokdv1connect.UnimplementedClusterServiceHandler
 }
@@ -28,6 +30,7 @@ func (mixedCluster) Nodes(
 	context.Context, *connect.Request[revokdv1.NodesRequest],
 ) (*connect.Response[revokdv1.NodesResponse], error) {
 	second, minute := durationpb.New(time.Second), durationpb.New(time.Minute)
+	flood := slices.Repeat([]*revokdv1.Follower{{Name: "x", Address: "g:1", Library: true, Limit: "new"}}, 9)
 	return connect.NewResponse(&revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
 		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: []*revokdv1.Follower{
 			{Name: "shop", Version: "v1", ViewAge: second, Connected: minute, Address: "a:1"},
@@ -41,6 +44,13 @@ func (mixedCluster) Nodes(
 			},
 		}}},
 		{Name: "n2", Error: "it cannot be reached"},
+		{Name: "n3", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{
+			List: append(flood,
+				&revokdv1.Follower{Name: "v", Address: "e:1", Library: true, Leased: true, Limit: "expired"},
+				&revokdv1.Follower{Name: "w\x1b\t1", Address: "f:1", Library: true, Limit: "late"},
+			),
+			Lapses: []*revokdv1.Lapse{{Credential: "web", Since: minute, Name: "gone", Address: "h:1"}},
+		}},
 	}}), nil
 }
 
@@ -67,15 +77,20 @@ func TestFollowersReportsIncompleteList(t *testing.T) {
 	addr := serveCluster(t)
 	for format, parts := range map[string][]string{
 		"text": {
-			"(library) - - n1 - c:1 - yes new v2 - n1 1m0s b:1 web yes shop v1 1s n1 1m0s a:1 - no",
+			"(library) - - n1 - c:1 - full new v2 - n1 1m0s b:1 web full shop v1 1s n1 1m0s a:1 - none v",
+			"v - - n3 - e:1 - short (expired) w 1 - - n3 - f:1 - none (late) x and 8 more - - n3 - g:1 - none (new) " +
+				"SHORT LEASES RAN OUT HOLDER NODE ADDRESS web 1m0s ago gone n3 h:1 DELAYED",
 			"- library n1 3 2 1s 1s ago d:1 - ended n2 node n1 1 0 1s 1m0s ago - - held",
 			"n1 holds no lease",
 			"n2 are missing: it cannot be reached",
 		},
 		"json": {
 			`{"name":"shop","version":"v1","viewAgeSeconds":1,"node":"n1","connectedSeconds":60,"address":"a:1",` +
-				`"leased":false}`,
-			`"address":"c:1","library":true,"leased":true}`,
+				`"leased":false,"lease":"none"}`,
+			`"address":"c:1","library":true,"leased":true,"lease":"full"}`,
+			`"address":"e:1","library":true,"leased":true,"lease":"short","limit":"expired"}`,
+			`"limit":"new"},{"name":"x",`,
+			`"lapses":[{"credential":"web","sinceSeconds":60,"name":"gone","node":"n3","address":"h:1"}]`,
 			`"slow":[{"kind":"library","node":"n1","delays":3,"expired":2,"longestSeconds":1,"sinceLastSeconds":1,` +
 				`"lease":"ended","address":"d:1"},{"kind":"node","name":"n2",`,
 			`"nodesWithoutLease":["n1"]`,

@@ -33,6 +33,7 @@ const (
 type site struct {
 	*testing.T
 	node, first, second *agentproc.Process
+	name                string // of the library that it acts as
 }
 
 func startSite(t *testing.T) *site {
@@ -57,7 +58,7 @@ func startSite(t *testing.T) *site {
 	s := &site{T: t, node: start("agent --data-dir data")}
 	sidecar := "sidecar --follow " + strings.TrimPrefix(s.node.URL, "http://")
 	s.first, s.second = start(sidecar), start(sidecar)
-	s.await(s.followers, `(?s) yes\n.* yes\n`)
+	s.await(s.followers, `(?s) full\n.* full\n`)
 	return s
 }
 
@@ -84,6 +85,9 @@ func (s *site) send(method, url, body string) string {
 		s.Fatal(err)
 	}
 	req.Header = http.Header{"Content-Type": {"application/json"}, "Revokd-Lease": {siteLeaseID}}
+	if s.name != "" {
+		req.Header.Set("Revokd-Name", s.name)
+	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		s.Fatal(err)
@@ -97,9 +101,13 @@ func (s *site) send(method, url, body string) string {
 }
 
 // takeLease acts as a library that takes a lease of p, and never polls again.
-func (s *site) takeLease(p *agentproc.Process) {
+func (s *site) takeLease(p *agentproc.Process) { s.pollUntil(p, 0, `"lease_ms":\d{4}`) }
+
+// pollUntil acts as a library that pauses before each poll, until an answer matches pattern.
+func (s *site) pollUntil(p *agentproc.Process, pause time.Duration, pattern string) {
 	cursor := "{}"
 	s.await(func() string {
+		time.Sleep(pause)
 		answer := s.send(http.MethodPost, p.URL+"/v1/sync", cursor)
 		var at struct {
 			Run      string
@@ -110,7 +118,7 @@ func (s *site) takeLease(p *agentproc.Process) {
 		}
 		cursor = fmt.Sprintf(`{"run":%q,"position":%s}`, at.Run, at.Position)
 		return answer
-	}, `"lease_ms":\d{4}`)
+	}, pattern)
 }
 
 // await waits until the result of get matches pattern. It must never have the id of the lease, in hex or in decimal.
@@ -165,6 +173,7 @@ func TestKilledReplicaIsNamed(t *testing.T) {
 
 	s.await(s.followers, `(?m)^\S+ +replica +\S+ +\d+ +[1-9]\d* .* ago .* ended$`)
 	s.await(s.node.Stderr, `until a lease ran out.*kind=replica name=\S`)
+	s.await(s.followers, `(?m)^\S+ .* short \(expired\)$`)
 	s.await(s.metrics(s.node), `(?s)revokd_lease_expired_total [1-9].*revokd_lease_held 1\n.*`+
 		`revokd_lease_wait_seconds_count{holders="replicas"} [1-9]`)
 
@@ -178,7 +187,7 @@ func TestSilentLibraryIsNamed(t *testing.T) {
 	t.Parallel()
 	s := startSite(t)
 	s.takeLease(s.node)
-	s.await(s.followers, `(?m)^\(library\) .* 127\.0\.0\.1:\d+ .* yes$`)
+	s.await(s.followers, `(?m)^\(library\) .* 127\.0\.0\.1:\d+ .* full$`)
 
 	for _, p := range []*agentproc.Process{s.node, s.first} {
 		s.takeLease(p)
@@ -187,4 +196,26 @@ func TestSilentLibraryIsNamed(t *testing.T) {
 		s.await(s.metrics(p), `revokd_lease_expired_total [1-9]`)
 	}
 	s.await(s.followers, `(?m)^- +library +\S+ +\d+ +[1-9]\d* .* ago +127\.0\.0\.1:\d+ .* ended$`)
+}
+
+// A library whose lease runs out is named, although no write has waited. That of a sidecar is named in its log.
+func TestLapseIsNamedWithoutWrite(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.name = "shop-7-ab12"
+	for _, p := range []*agentproc.Process{s.first, s.node} {
+		s.takeLease(p)
+		s.await(p.Stderr, `are short for ten minutes.* name=shop-7-ab12 address=127\.0\.0\.1:\d+ credential=`)
+	}
+	s.await(s.followers, `(?m)^\(no credential\) +\S+ ago +shop-7-ab12 +\S+ +127\.0\.0\.1:\d+$`)
+}
+
+// A library that keeps being late is listed without a lease, and logged.
+func TestLateLibraryIsNamed(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.name = "worker-7-ab12"
+	s.pollUntil(s.node, time.Second, `"time_ms":\d+,"limit":"late"`) // without lease_ms
+	s.await(s.followers, `(?m)^worker-7-ab12 .* none \(late\)$`)
+	s.await(s.node.Stderr, `withheld as late.* kind=library name=worker-7-ab12 address=127\.0\.0\.1:`)
 }

@@ -9,12 +9,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// Follower is a client replica that has a session with this node, or a library that holds its lease. Of a library, only
-// the address and the credential are known.
+// Follower is a client replica that has a session with this node, or a library that holds its lease or asks for one.
+// Of a library, only the name, the address and the credential are known.
 type Follower struct {
 	SessionPeer
-	Library   bool
-	Leased    bool          // it holds a lease of this node
+	Library bool
+	Leased  bool // it holds a lease of this node
+	// Limit says why its lease is short or missing. It is the word of a [replication.Limit], or "unasked".
+	Limit     string
 	Connected time.Duration // the age of the session
 	// ViewAge is the staleness, relative to a quorum, that the follower last reported, plus the time since that report.
 	// It is the largest Duration if the follower has never synced or does not report it.
@@ -31,16 +33,18 @@ type AgedStream interface {
 // Followers lists the followers by name.
 func (n *Node) Followers() []Follower {
 	var list []Follower
-	r := n.replicator
+	r, canGrant := n.replicator, n.Leased()
 	r.mu.Lock()
-	leased := make(map[replication.PeerID]bool)
-	for _, h := range r.holdersLocked() {
-		if h.Left > 0 && h.Peer == 0 {
-			peer := SessionPeer{Name: h.Name, Address: h.Address, Credential: h.Credential}
-			list = append(list, Follower{SessionPeer: peer, Library: true, Leased: true, ViewAge: view.Oldest})
-		} else if h.Left > 0 {
-			leased[h.Peer] = true
+	asking := make(map[replication.PeerID]replication.Holder)
+	for _, h := range listOfCoreLocked(r, (*replication.Replica).Followers) {
+		if h.Peer != 0 {
+			asking[h.Peer] = h
+			continue
 		}
+		list = append(list, Follower{
+			SessionPeer: SessionPeer{Name: h.Name, Address: h.Address, Credential: h.Credential},
+			Library:     true, Leased: h.Left > 0, Limit: h.Term.Limit.String(), ViewAge: view.Oldest,
+		})
 	}
 
 	now := n.cfg.Clock.Mono()
@@ -48,7 +52,12 @@ func (n *Node) Followers() []Follower {
 		if !s.peer.Client {
 			continue
 		}
-		f := Follower{SessionPeer: s.peer, Leased: leased[s.id], Connected: now - s.began, ViewAge: view.Oldest}
+		f := Follower{SessionPeer: s.peer, Connected: now - s.began, ViewAge: view.Oldest}
+		if h, ok := asking[s.id]; ok {
+			f.Leased, f.Limit = h.Left > 0, h.Term.Limit.String()
+		} else if canGrant { // otherwise it may be asking in vain
+			f.Limit = "unasked"
+		}
 		if stream, ok := s.stream.(AgedStream); ok {
 			if age, ok := stream.ViewAge(); ok {
 				f.ViewAge = age + now - s.lastHeard
@@ -64,35 +73,30 @@ func (n *Node) Followers() []Follower {
 	return list
 }
 
-// SlowHolder is a node, client replica or library that has delayed a write. It may be gone.
-type SlowHolder struct {
-	replication.Holder
-	Address, Credential string // empty for a node, and for a client whose session has ended
-}
-
-// SlowHolders lists those that hold a lease of this node, or did so in the last ten minutes.
-func (n *Node) SlowHolders() (list []SlowHolder) {
+// SlowHolders lists the nodes, client replicas and libraries that have delayed a write, if they hold a lease of this
+// node or did so in the last ten minutes.
+func (n *Node) SlowHolders() []replication.Holder {
 	r := n.replicator
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, h := range r.holdersLocked() {
-		if h.Delays.Count == 0 {
-			continue
-		}
-		slow := SlowHolder{h, h.Address, h.Credential}
-		if s := r.sessions[h.Peer]; s != nil && s.peer.Client {
-			slow.Address, slow.Credential = s.peer.Address, s.peer.Credential
-		}
-		list = append(list, slow)
-	}
-	return list
+	isPrompt := func(h replication.Holder) bool { return h.Delays.Count == 0 }
+	return slices.DeleteFunc(listOfCoreLocked(r, (*replication.Replica).Holders), isPrompt)
 }
 
-func (r *replicator) holdersLocked() []replication.Holder {
+// Lapses lists the credentials whose leases are short because one has run out.
+func (n *Node) Lapses() []replication.Lapse {
+	r := n.replicator
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return listOfCoreLocked(r, (*replication.Replica).Lapses)
+}
+
+// listOfCoreLocked returns what list returns, or nothing while the state machine does not run.
+func listOfCoreLocked[T any](r *replicator, list func(*replication.Replica) []T) []T {
 	if r.core == nil {
 		return nil
 	}
-	return r.core.Holders()
+	return list(r.core)
 }
 
 // Leased reports whether the node holds a lease, or needs none. Otherwise each of its checks makes a quorum read.

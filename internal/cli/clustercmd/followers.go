@@ -1,42 +1,48 @@
 package clustercmd
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/followers"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 func followersCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "followers",
-		Short: "List the replicas, and those that have delayed writes",
+		Short: "List the replicas, their leases, and those that have delayed writes",
 		Long: `List the replicas that are connected to any node of the cluster: Go services, gateways and sidecars.
-A process with a library for Python, Node.js or Java is listed while it holds a node's lease.
+A process with a library for Python, Node.js or Java is listed while it asks a node for leases.
 
   VERSION     of revokd in the replica.
   STALENESS   the time since it heard from a quorum. At its limit, checks answer unknown.
   NODE        the node that it replicates from.
   CONNECTED   the age of its replication stream from that node.
   CREDENTIAL  the name of its certificate or bearer token.
-  LEASE       yes: it checks in memory, and writes wait for it. no: each check makes a fresh read.
+  LEASE       full or short: it checks in memory, and writes wait for it, for up to 2.6 s or
+              about 0.7 s. none: each check makes a fresh read. The reason follows:
 
-A second table has the nodes, replicas and libraries that have delayed a write by 100 ms or more,
+` + limitsHelp() + `
+SHORT LEASES has each credential whose leases are short because one has run out, with the time and
+the last such holder. That process was killed or paused, or has not confirmed a write.
+
+DELAYED WRITES has the nodes, replicas and libraries that have delayed a write by 100 ms or more,
 the latest first. They stay in it for ten minutes after their lease has ended.
 
   DELAYS      how often. Writes that wait together count once.
-  EXPIRED     how often a write has waited until the lease ran out, which takes up to 2.6 s.
-  LEASE       held, ended, or withheld: for 30 s after its lease has run out twice.
+  EXPIRED     how often a write has waited until the lease ran out.
+  LEASE       held, ended, or withheld.
 
 A node or sidecar in that table may only have waited for a replica or library of its own. Those of
 a sidecar are named in its log.
+
+Many short-lived processes of one credential share a row, as "NAME and 40 more". The JSON has all.
 
 The exit code is 1 if a node could not report its replicas.
 
@@ -69,12 +75,23 @@ no node is not listed: see its own log.`,
 	return cmd
 }
 
+func limitsHelp() string {
+	var b strings.Builder
+	for _, l := range followers.Limits {
+		fmt.Fprintf(&b, "    %-10s%s\n", l.Word, l.Meaning)
+	}
+	return b.String()
+}
+
 // followerList is the output of "revokd followers".
 type followerList struct {
 	Followers         []listedFollower   `json:"followers"`
+	Lapses            []lapse            `json:"lapses,omitempty"`
 	Slow              []slowHolder       `json:"slow,omitempty"`
 	NodesWithoutLease []string           `json:"nodesWithoutLease,omitempty"`
 	Missing           []nonReportingNode `json:"missing,omitempty"`
+
+	report followers.Report // for the text output
 }
 
 // listedFollower is one replica in a followerList.
@@ -88,9 +105,17 @@ type listedFollower struct {
 	Credential string   `json:"credential,omitempty"`
 	Library    bool     `json:"library,omitempty"`
 	Leased     bool     `json:"leased"`
+	Lease      string   `json:"lease"`
+	Limit      string   `json:"limit,omitempty"`
+}
 
-	// staleness and connected are used for the text output. The JSON has them in seconds, as View and Connected.
-	staleness, connected *durationpb.Duration
+// lapse is a credential whose leases are short. The last one that has run out was that of Name, at Node.
+type lapse struct {
+	Credential string  `json:"credential"`
+	Since      float64 `json:"sinceSeconds"`
+	Name       string  `json:"name,omitempty"`
+	Node       string  `json:"node,omitempty"`
+	Address    string  `json:"address,omitempty"`
 }
 
 // slowHolder is a node, replica or library that has delayed the writes of Node.
@@ -105,8 +130,6 @@ type slowHolder struct {
 	Lease      string  `json:"lease"`
 	Address    string  `json:"address,omitempty"`
 	Credential string  `json:"credential,omitempty"`
-
-	longest, sinceLast *durationpb.Duration // for the text output
 }
 
 // nonReportingNode is a node that did not list its replicas, because it is unreachable.
@@ -117,7 +140,7 @@ type nonReportingNode struct {
 
 // listFollowers collects the replicas of all nodes, sorted by name.
 func listFollowers(res *revokdv1.NodesResponse) followerList {
-	list := followerList{Followers: []listedFollower{}}
+	list := followerList{Followers: []listedFollower{}, report: followers.Join(res)}
 	for _, n := range res.GetNodes() {
 		if n.GetFollowers() == nil {
 			list.Missing = append(list.Missing, nonReportingNode{n.GetName(), n.GetError()})
@@ -125,43 +148,40 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 		if n.GetFollowers().GetNodeLacksLease() {
 			list.NodesWithoutLease = append(list.NodesWithoutLease, n.GetName())
 		}
-
-		for _, f := range n.GetFollowers().GetList() {
-			one := listedFollower{
-				Name: f.GetName(), Version: f.GetVersion(), Node: n.GetName(),
-				Connected: f.GetConnected().AsDuration().Seconds(), Address: f.GetAddress(), Credential: f.GetCredential(),
-				staleness: f.GetViewAge(), connected: f.GetConnected(), Library: f.GetLibrary(), Leased: f.GetLeased(),
-			}
-			if one.staleness != nil {
-				one.View = new(one.staleness.AsDuration().Seconds())
-			}
-			list.Followers = append(list.Followers, one)
-		}
-		for _, h := range n.GetFollowers().GetSlow() {
-			list.Slow = append(list.Slow, slowHolder{
-				Kind: h.GetKind(), Name: h.GetName(), Node: n.GetName(), Delays: h.GetDelays(), Expired: h.GetExpired(),
-				Longest: h.GetLongest().AsDuration().Seconds(), SinceLast: h.GetSinceLast().AsDuration().Seconds(),
-				Lease: h.GetLease(), Address: h.GetAddress(), Credential: h.GetCredential(),
-				longest: h.GetLongest(), sinceLast: h.GetSinceLast(),
-			})
-		}
 	}
 
-	slices.SortStableFunc(list.Slow, func(a, b slowHolder) int { return cmp.Compare(a.SinceLast, b.SinceLast) })
-	slices.SortStableFunc(list.Followers, func(a, b listedFollower) int { return cmp.Compare(a.Name, b.Name) })
+	for _, f := range list.report.Followers {
+		one := listedFollower{
+			Name: f.GetName(), Version: f.GetVersion(), Node: f.Node,
+			Connected: f.GetConnected().AsDuration().Seconds(), Address: f.GetAddress(), Credential: f.GetCredential(),
+			Library: f.GetLibrary(), Leased: f.GetLeased(), Lease: f.Lease(), Limit: f.GetLimit(),
+		}
+		if age := f.GetViewAge(); age != nil {
+			one.View = new(age.AsDuration().Seconds())
+		}
+		list.Followers = append(list.Followers, one)
+	}
+	for _, l := range list.report.Lapses {
+		since := l.GetSince().AsDuration().Seconds()
+		list.Lapses = append(list.Lapses, lapse{l.GetCredential(), since, l.GetName(), l.Node, l.GetAddress()})
+	}
+	for _, h := range list.report.Slow {
+		list.Slow = append(list.Slow, slowHolder{
+			Kind: h.GetKind(), Name: h.GetName(), Node: h.Node, Delays: h.GetDelays(), Expired: h.GetExpired(),
+			Longest: h.GetLongest().AsDuration().Seconds(), SinceLast: h.GetSinceLast().AsDuration().Seconds(),
+			Lease: h.GetLease(), Address: h.GetAddress(), Credential: h.GetCredential(),
+		})
+	}
 	return list
 }
 
 func (l followerList) printText(w io.Writer) {
+	report := l.report.Folded()
 	rows := [][]string{{"NAME", "VERSION", "STALENESS", "NODE", "CONNECTED", "ADDRESS", "CREDENTIAL", "LEASE"}}
-	for _, f := range l.Followers {
-		lease := "no"
-		if f.Leased {
-			lease = "yes"
-		}
+	for _, f := range report.Followers {
 		rows = append(rows, []string{
-			cmp.Or(f.Name, "(library)"), cmdutil.OrDash(f.Version), cmdutil.PreciseText(f.staleness), f.Node,
-			cmdutil.PreciseText(f.connected), f.Address, cmdutil.OrDash(f.Credential), lease,
+			f.Title(), cmdutil.OrDash(f.GetVersion()), cmdutil.PreciseText(f.GetViewAge()), f.Node,
+			cmdutil.PreciseText(f.GetConnected()), f.GetAddress(), cmdutil.OrDash(f.GetCredential()), f.LeaseText(),
 		})
 	}
 
@@ -170,8 +190,11 @@ func (l followerList) printText(w io.Writer) {
 	} else if len(l.Missing) == 0 {
 		fmt.Fprintln(w, "no followers")
 	}
-	if len(l.Slow) > 0 {
-		l.printSlow(w)
+	if len(report.Lapses) > 0 {
+		printLapses(w, report.Lapses)
+	}
+	if len(report.Slow) > 0 {
+		printSlow(w, report.Slow)
 	}
 	for _, name := range l.NodesWithoutLease {
 		fmt.Fprintf(w, "%s holds no lease, so each of its checks makes a fresh read\n", name)
@@ -181,14 +204,25 @@ func (l followerList) printText(w io.Writer) {
 	}
 }
 
-func (l followerList) printSlow(w io.Writer) {
+func printLapses(w io.Writer, lapses []followers.Lapse) {
+	rows := [][]string{nil, {"SHORT LEASES", "RAN OUT", "HOLDER", "NODE", "ADDRESS"}}
+	for _, l := range lapses {
+		rows = append(rows, []string{
+			l.Title(), cmdutil.PreciseText(l.GetSince()) + " ago", l.Holder(), cmdutil.OrDash(l.Node),
+			cmdutil.OrDash(l.GetAddress()),
+		})
+	}
+	cmdutil.Table(w, rows)
+}
+
+func printSlow(w io.Writer, slow []followers.Slow) {
 	rows := [][]string{nil, {
 		"DELAYED WRITES", "KIND", "NODE", "DELAYS", "EXPIRED", "LONGEST", "LAST", "ADDRESS", "CREDENTIAL", "LEASE",
 	}}
-	for _, h := range l.Slow {
+	for _, h := range slow {
 		rows = append(rows, []string{
-			cmdutil.OrDash(h.Name), h.Kind, h.Node, fmt.Sprint(h.Delays), fmt.Sprint(h.Expired),
-			h.longest.AsDuration().Round(time.Millisecond).String(), cmdutil.PreciseText(h.sinceLast) + " ago",
+			h.Title(), h.Kind, h.Node, fmt.Sprint(h.Delays), fmt.Sprint(h.Expired),
+			h.Longest.AsDuration().Round(time.Millisecond).String(), cmdutil.PreciseText(h.SinceLast) + " ago",
 			cmdutil.OrDash(h.Address), cmdutil.OrDash(h.Credential), h.Lease,
 		})
 	}

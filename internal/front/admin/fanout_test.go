@@ -51,8 +51,10 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 	follow(n2, "go", "v1")
 	follow(n2, "latin-\xe4\t1", strings.Repeat("v", 63)+"ä")
 
-	// Ask n1. Each replica is formatted as its name, its version and its staleness, which none has reported.
-	want := "n1:; n2: bare  none, go v1 none, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) + "\ufffd none"
+	// Ask n1. Each replica is formatted as its name, its version, its staleness, which none has reported, and the
+	// limit of its lease, for which none has asked.
+	want := "n1:; n2: bare  none unasked, go v1 none unasked, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) +
+		"\ufffd none unasked"
 	wait.ForSuccess(t, 20*time.Second, "all replicas are listed", func() error {
 		res, err := clusterClient(n1).Nodes(ctx, connect.NewRequest(&revokdv1.NodesRequest{Followers: true}))
 		if err != nil {
@@ -66,7 +68,7 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 				if f.GetViewAge() != nil {
 					age = f.GetViewAge().String()
 				}
-				list = append(list, fmt.Sprint(" ", f.GetName(), " ", f.GetVersion(), " ", age))
+				list = append(list, fmt.Sprint(" ", f.GetName(), " ", f.GetVersion(), " ", age, " ", f.GetLimit()))
 			}
 			nodes = append(nodes, n.GetName()+":"+strings.Join(list, ","))
 		}

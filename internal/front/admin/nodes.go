@@ -135,14 +135,17 @@ func (f *Front) listNodes(ctx context.Context, _ *server.Request, req *pb.NodesR
 	return m, nil
 }
 
-// followers lists the client replicas and libraries that follow this node, and who has delayed its writes.
+// followers lists the client replicas and libraries that follow this node, who has delayed its writes, and which
+// credentials have short leases.
 func (f *Front) followers() *pb.Followers {
 	all := &pb.Followers{NodeLacksLease: !f.node.Leased()}
+	isListed := make(map[[3]string]bool)
 	for _, one := range f.node.Followers() {
+		isListed[[3]string{one.Name, one.Address, one.Credential}] = true
 		m := &pb.Follower{
 			Name: replaceUnprintable(one.Name), Version: replaceUnprintable(one.Version),
 			Address: one.Address, Credential: one.Credential,
-			ViewAge: ageProto(one.ViewAge), Library: one.Library, Leased: one.Leased,
+			ViewAge: ageProto(one.ViewAge), Library: one.Library, Leased: one.Leased, Limit: one.Limit,
 		}
 		if !one.Library {
 			m.Connected = durationpb.New(one.Connected)
@@ -154,13 +157,20 @@ func (f *Front) followers() *pb.Followers {
 		lease := "ended"
 		if h.Left > 0 {
 			lease = "held"
-		} else if h.Term.Length == 0 {
+		} else if h.Term.Length == 0 && isListed[[3]string{h.Name, h.Address, h.Credential}] {
 			lease = "withheld"
 		}
 		all.Slow = append(all.Slow, &pb.SlowHolder{
 			Kind: h.Kind(), Name: replaceUnprintable(h.Name), Address: h.Address, Credential: h.Credential,
 			Delays: h.Delays.Count, Expired: h.Delays.Expired, Lease: lease,
 			Longest: durationpb.New(h.Delays.Longest), SinceLast: durationpb.New(h.SinceDelay),
+		})
+	}
+
+	for _, l := range f.node.Lapses() {
+		all.Lapses = append(all.Lapses, &pb.Lapse{
+			Credential: replaceUnprintable(l.Credential), Since: durationpb.New(l.Since),
+			Name: replaceUnprintable(l.Name), Address: l.Address,
 		})
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/followers"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -17,10 +18,12 @@ const maxFollowerRows = 500
 // the revocations by streaming them from that node.
 type followersPage struct {
 	Rows    []followerRow
-	More    int       // number of followers omitted because of maxFollowerRows
-	Slow    []slowRow // the latest first, and at most maxFollowerRows
-	Notices []string  // a sentence for each node whose followers are not known, or that holds no lease
-	Every   int       // refresh interval in seconds
+	More    int        // number of followers omitted because of maxFollowerRows
+	Slow    []slowRow  // the latest first, and at most maxFollowerRows
+	Lapses  []lapseRow // likewise
+	Limits  []struct{ Word, Meaning string }
+	Notices []string // a sentence for each node whose followers are not known, or that holds no lease
+	Every   int      // refresh interval in seconds
 }
 
 // followerRow is a row in the table of replicas, formatted for display.
@@ -34,8 +37,14 @@ type followerRow struct {
 
 // slowRow is a node, replica or library that has delayed the writes of Node.
 type slowRow struct {
-	*revokdv1.SlowHolder
-	Node, LongestText, Ago string
+	followers.Slow
+	LongestText, Ago string
+}
+
+// lapseRow is a credential whose leases are short.
+type lapseRow struct {
+	followers.Lapse
+	Ago string
 }
 
 // healthyStaleness is the highest staleness that is normal for a replica.
@@ -50,7 +59,7 @@ func (v *request) serveFollowers() error {
 }
 
 func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
-	p := followersPage{Every: int(peerCacheTTL / time.Second)}
+	p := followersPage{Every: int(peerCacheTTL / time.Second), Limits: followers.Limits}
 	for _, n := range nodes.GetNodes() {
 		if n.GetFollowers() == nil {
 			p.Notices = append(p.Notices, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), n.GetError()))
@@ -58,37 +67,21 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 		if n.GetFollowers().GetNodeLacksLease() {
 			p.Notices = append(p.Notices, n.GetName()+" holds no lease, so each of its checks makes a fresh read.")
 		}
-
-		for _, f := range n.GetFollowers().GetList() {
-			r := followerRow{
-				Name: f.GetName(), Version: f.GetVersion(), View: "none yet", Node: n.GetName(),
-				Connected: formatDuration(f.GetConnected().AsDuration()), Address: f.GetAddress(),
-				Credential: cmp.Or(f.GetCredential(), "-"), Lease: "no", staleness: math.MaxInt64,
-			}
-			if age := f.GetViewAge(); age != nil {
-				r.View = formatDuration(age.AsDuration())
-				r.staleness = max(age.AsDuration(), healthyStaleness)
-			}
-			if f.GetLibrary() {
-				r.Name, r.Version, r.View, r.Connected, r.staleness = "(library)", "-", "-", "-", 0
-			}
-			if f.GetLeased() {
-				r.Lease = "yes"
-			}
-			p.Rows = append(p.Rows, r)
-		}
-		for _, h := range n.GetFollowers().GetSlow() {
-			longest, ago := h.GetLongest().AsDuration(), h.GetSinceLast().AsDuration()
-			p.Slow = append(p.Slow, slowRow{h, n.GetName(), formatDuration(longest), formatDuration(ago)})
-		}
 	}
 
-	slices.SortStableFunc(p.Slow, func(a, b slowRow) int {
-		return cmp.Compare(a.GetSinceLast().AsDuration(), b.GetSinceLast().AsDuration())
-	})
-	p.Slow = p.Slow[:min(len(p.Slow), maxFollowerRows)]
+	report := followers.Join(nodes).Folded()
+	for _, f := range report.Followers {
+		p.Rows = append(p.Rows, newFollowerRow(f))
+	}
+	for _, h := range report.Slow[:min(len(report.Slow), maxFollowerRows)] {
+		longest, ago := h.GetLongest().AsDuration(), h.GetSinceLast().AsDuration()
+		p.Slow = append(p.Slow, slowRow{h, formatDuration(longest), formatDuration(ago)})
+	}
+	for _, l := range report.Lapses[:min(len(report.Lapses), maxFollowerRows)] {
+		p.Lapses = append(p.Lapses, lapseRow{l, formatDuration(l.GetSince().AsDuration())})
+	}
 
-	// Put the stalest replicas first, so that they survive the limit on rows.
+	// Put the stalest and the late ones first, so that they survive the limit on rows.
 	slices.SortStableFunc(p.Rows, func(a, b followerRow) int {
 		return cmp.Or(cmp.Compare(b.staleness, a.staleness), cmp.Compare(a.Name, b.Name))
 	})
@@ -97,4 +90,23 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 		p.Rows = p.Rows[:maxFollowerRows]
 	}
 	return p
+}
+
+func newFollowerRow(f followers.Follower) followerRow {
+	r := followerRow{
+		Name: f.Title(), Version: f.GetVersion(), View: "none yet", Node: f.Node,
+		Connected: formatDuration(f.GetConnected().AsDuration()), Address: f.GetAddress(),
+		Credential: cmp.Or(f.GetCredential(), "-"), Lease: f.LeaseText(), staleness: math.MaxInt64,
+	}
+	if age := f.GetViewAge(); age != nil {
+		r.View = formatDuration(age.AsDuration())
+		r.staleness = max(age.AsDuration(), healthyStaleness)
+	}
+	if f.GetLibrary() {
+		r.Version, r.View, r.Connected, r.staleness = "-", "-", "-", 0
+	}
+	if f.GetLimit() == "late" {
+		r.staleness = max(r.staleness, healthyStaleness+1)
+	}
+	return r
 }

@@ -59,8 +59,38 @@ func TestReplicasPageShowsLeases(t *testing.T) {
 
 	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
 	want := regexp.MustCompile(`(?s)n1 holds no lease.*&lt;shop&gt; \(replica\).*"Delays">3<.*"Expired">2<.*` +
-		`"Last">1 s ago<.*n2 \(node\).*"Lease">held<.*\(library\).*"Address">10.0.0.7<.*"Lease">yes<`)
+		`"Last">1 s ago<.*n2 \(node\).*"Lease">held<.*\(library\).*"Address">10.0.0.7<.*"Lease">full<`)
 	if status != http.StatusOK || !want.MatchString(text) {
 		t.Errorf("GET /followers = %d %s, want 200 and a match for %s", status, text, want)
+	}
+}
+
+// The Replicas page says why a lease is short or missing, and names a credential once. A late library is not among the
+// rows that are left out, and a flood of new processes has one row.
+func TestReplicasPageShowsLimits(t *testing.T) {
+	second := durationpb.New(time.Second)
+	list := []*revokdv1.Follower{{Name: "<worker>", Library: true, Limit: "late"}}
+	for i := range maxFollowerRows {
+		list = append(list,
+			&revokdv1.Follower{Name: fmt.Sprint("web-", i), ViewAge: second, Leased: true, Limit: "expired"},
+			&revokdv1.Follower{Name: fmt.Sprint("job-", i), ViewAge: second, Limit: "new"})
+	}
+	a := &fakeAPI{nodes: &revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
+		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{
+			List: list, Lapses: []*revokdv1.Lapse{{Credential: "<web>", Since: second}},
+		}},
+		{Name: "n2", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{
+			Lapses: []*revokdv1.Lapse{{Credential: "<web>", Since: second, Name: "<shop>", Address: "10.0.0.7"}},
+		}},
+	}}}
+
+	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
+	want := regexp.MustCompile(`(?s)<tbody>\s*<tr><th scope="row">&lt;web&gt;</th>` +
+		`<td data-label="Ran out">1 s ago</td>` +
+		`<td data-label="Holder">&lt;shop&gt;</td><td data-label="Node">n2</td>[^\n]*10.0.0.7</td></tr>\s*</tbody>.*` +
+		`&lt;worker&gt;<[^\n]*>none \(late\)<.*job-0 and 499 more<[^\n]*>none \(new\)<.*` +
+		`web-0<[^\n]*>short \(expired\)<.*There are 2 more.*<dt>\(late\)</dt><dd>It keeps being late`)
+	if status != http.StatusOK || !want.MatchString(text) {
+		t.Errorf("GET /followers = %d %.5000s, want 200 and a match for %s", status, text, want)
 	}
 }

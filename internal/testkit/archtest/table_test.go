@@ -34,6 +34,7 @@ var imports = map[string]string{
 	"internal/denylist":                 "internal/shared/jwtpart internal/revocation",
 	"internal/shared/transport/rawsock": "",
 	"internal/shared/bulkstream":        "internal/shared/wire proto/",
+	"internal/shared/followers":         "proto/revokd/v1",
 	"internal/shared/wire":              "proto/revokd/v1 internal/revocation",
 	"internal/devissuer":                "internal/shared/keyformat internal/token internal/revocation",
 	"internal/shared/pki":               "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",

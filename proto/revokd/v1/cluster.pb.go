@@ -1919,6 +1919,7 @@ type Followers struct {
 	List           []*Follower            `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"` // by name
 	Slow           []*SlowHolder          `protobuf:"bytes,2,rep,name=slow,proto3" json:"slow,omitempty"`
 	NodeLacksLease bool                   `protobuf:"varint,3,opt,name=node_lacks_lease,json=nodeLacksLease,proto3" json:"node_lacks_lease,omitempty"` // the node itself holds no lease, so each of its checks makes a fresh read
+	Lapses         []*Lapse               `protobuf:"bytes,4,rep,name=lapses,proto3" json:"lapses,omitempty"`                                          // by credential
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1974,8 +1975,15 @@ func (x *Followers) GetNodeLacksLease() bool {
 	return false
 }
 
+func (x *Followers) GetLapses() []*Lapse {
+	if x != nil {
+		return x.Lapses
+	}
+	return nil
+}
+
 // Follower is a Go client, a gateway or a sidecar that has a session with a node. It states its name, its version and
-// the age of its view itself. Or it is a library that holds a lease, of which only address and credential are known.
+// the age of its view itself. Or it is a library that holds a lease or asks for one, and states at most its name.
 type Follower struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1984,9 +1992,12 @@ type Follower struct {
 	Credential string                 `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"` // name of its certificate or bearer token; empty: it needs none
 	Connected  *durationpb.Duration   `protobuf:"bytes,5,opt,name=connected,proto3" json:"connected,omitempty"`   // age of the session
 	// Age of its view of a majority at its last message, plus the time since. Absent: it has no view, or does not say.
-	ViewAge       *durationpb.Duration `protobuf:"bytes,6,opt,name=view_age,json=viewAge,proto3" json:"view_age,omitempty"`
-	Library       bool                 `protobuf:"varint,7,opt,name=library,proto3" json:"library,omitempty"`
-	Leased        bool                 `protobuf:"varint,8,opt,name=leased,proto3" json:"leased,omitempty"` // it holds a lease, so it answers checks from memory, and writes wait for it
+	ViewAge *durationpb.Duration `protobuf:"bytes,6,opt,name=view_age,json=viewAge,proto3" json:"view_age,omitempty"`
+	Library bool                 `protobuf:"varint,7,opt,name=library,proto3" json:"library,omitempty"`
+	Leased  bool                 `protobuf:"varint,8,opt,name=leased,proto3" json:"leased,omitempty"` // it holds a lease, so it answers checks from memory, and writes wait for it
+	// Why its lease is short or, unless leased, why it has none: expired, late, new, crowded or unasked. There may be
+	// other words. Empty: its lease is full, or the node has none to pass on.
+	Limit         string `protobuf:"bytes,9,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2077,18 +2088,25 @@ func (x *Follower) GetLeased() bool {
 	return false
 }
 
+func (x *Follower) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
 // SlowHolder has held a lease of the node within ten minutes, and has delayed a write by 100 ms or more.
 type SlowHolder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`             // node, replica or library
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`             // empty for a library
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`       // empty for a node, and for a replica whose session has ended
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`             // a library may have none
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`       // empty for a node
 	Credential    string                 `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"` // likewise
 	Delays        uint64                 `protobuf:"varint,5,opt,name=delays,proto3" json:"delays,omitempty"`        // how often; writes that wait together count once
 	Expired       uint64                 `protobuf:"varint,6,opt,name=expired,proto3" json:"expired,omitempty"`      // of them: the write has waited until the lease ran out
 	Longest       *durationpb.Duration   `protobuf:"bytes,7,opt,name=longest,proto3" json:"longest,omitempty"`
 	SinceLast     *durationpb.Duration   `protobuf:"bytes,8,opt,name=since_last,json=sinceLast,proto3" json:"since_last,omitempty"` // time since the last delay
-	Lease         string                 `protobuf:"bytes,9,opt,name=lease,proto3" json:"lease,omitempty"`                          // held; ended; or withheld, for 30 s after its lease has run out twice
+	Lease         string                 `protobuf:"bytes,9,opt,name=lease,proto3" json:"lease,omitempty"`                          // held; ended; or withheld, while it asks in vain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2186,6 +2204,76 @@ func (x *SlowHolder) GetLease() string {
 	return ""
 }
 
+// Lapse says that a lease has run out within ten minutes, so that the leases of its credential are short.
+type Lapse struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Credential string                 `protobuf:"bytes,1,opt,name=credential,proto3" json:"credential,omitempty"`
+	Since      *durationpb.Duration   `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"` // time since the last one
+	// Of the last process whose lease has run out at this node. Empty: another node has told it.
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Address       string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lapse) Reset() {
+	*x = Lapse{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lapse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lapse) ProtoMessage() {}
+
+func (x *Lapse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lapse.ProtoReflect.Descriptor instead.
+func (*Lapse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Lapse) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *Lapse) GetSince() *durationpb.Duration {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Lapse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Lapse) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 type LoadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the name of a member; empty: this node
@@ -2195,7 +2283,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2295,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2308,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadRequest) GetNode() string {
@@ -2240,7 +2328,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2340,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2353,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LoadResponse) GetNode() string {
@@ -2305,7 +2393,7 @@ type LoadSample struct {
 
 func (x *LoadSample) Reset() {
 	*x = LoadSample{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2405,7 @@ func (x *LoadSample) String() string {
 func (*LoadSample) ProtoMessage() {}
 
 func (x *LoadSample) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2418,7 @@ func (x *LoadSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSample.ProtoReflect.Descriptor instead.
 func (*LoadSample) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LoadSample) GetUntil() *timestamppb.Timestamp {
@@ -2437,7 +2525,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2449,7 +2537,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2462,7 +2550,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuditRequest) GetFrom() *timestamppb.Timestamp {
@@ -2547,7 +2635,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2647,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2660,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AuditResponse) GetLines() []*AuditLine {
@@ -2615,7 +2703,7 @@ type AuditLine struct {
 
 func (x *AuditLine) Reset() {
 	*x = AuditLine{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2715,7 @@ func (x *AuditLine) String() string {
 func (*AuditLine) ProtoMessage() {}
 
 func (x *AuditLine) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2728,7 @@ func (x *AuditLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditLine.ProtoReflect.Descriptor instead.
 func (*AuditLine) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AuditLine) GetNode() string {
@@ -2683,7 +2771,7 @@ type BlocksRequest struct {
 
 func (x *BlocksRequest) Reset() {
 	*x = BlocksRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2783,7 @@ func (x *BlocksRequest) String() string {
 func (*BlocksRequest) ProtoMessage() {}
 
 func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2796,7 @@ func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksRequest.ProtoReflect.Descriptor instead.
 func (*BlocksRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlocksRequest) GetKind() RuleKind {
@@ -2752,7 +2840,7 @@ type BlocksResponse struct {
 
 func (x *BlocksResponse) Reset() {
 	*x = BlocksResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +2852,7 @@ func (x *BlocksResponse) String() string {
 func (*BlocksResponse) ProtoMessage() {}
 
 func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +2865,7 @@ func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksResponse.ProtoReflect.Descriptor instead.
 func (*BlocksResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlocksResponse) GetEntries() []*BlockEntry {
@@ -2832,7 +2920,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2932,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2945,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BlockEntry) GetId() string {
@@ -2920,7 +3008,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3020,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,11 +3206,12 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x06status\x18\x02 \x01(\v2\x19.revokd.v1.StatusResponseR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x122\n" +
-	"\tfollowers\x18\x04 \x01(\v2\x14.revokd.v1.FollowersR\tfollowers\"\x89\x01\n" +
+	"\tfollowers\x18\x04 \x01(\v2\x14.revokd.v1.FollowersR\tfollowers\"\xb3\x01\n" +
 	"\tFollowers\x12'\n" +
 	"\x04list\x18\x01 \x03(\v2\x13.revokd.v1.FollowerR\x04list\x12)\n" +
 	"\x04slow\x18\x02 \x03(\v2\x15.revokd.v1.SlowHolderR\x04slow\x12(\n" +
-	"\x10node_lacks_lease\x18\x03 \x01(\bR\x0enodeLacksLease\"\x93\x02\n" +
+	"\x10node_lacks_lease\x18\x03 \x01(\bR\x0enodeLacksLease\x12(\n" +
+	"\x06lapses\x18\x04 \x03(\v2\x10.revokd.v1.LapseR\x06lapses\"\xa9\x02\n" +
 	"\bFollower\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x18\n" +
@@ -3133,7 +3222,8 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\tconnected\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tconnected\x124\n" +
 	"\bview_age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aviewAge\x12\x18\n" +
 	"\alibrary\x18\a \x01(\bR\alibrary\x12\x16\n" +
-	"\x06leased\x18\b \x01(\bR\x06leased\"\xa5\x02\n" +
+	"\x06leased\x18\b \x01(\bR\x06leased\x12\x14\n" +
+	"\x05limit\x18\t \x01(\tR\x05limit\"\xa5\x02\n" +
 	"\n" +
 	"SlowHolder\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -3147,7 +3237,14 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\alongest\x18\a \x01(\v2\x19.google.protobuf.DurationR\alongest\x128\n" +
 	"\n" +
 	"since_last\x18\b \x01(\v2\x19.google.protobuf.DurationR\tsinceLast\x12\x14\n" +
-	"\x05lease\x18\t \x01(\tR\x05lease\"!\n" +
+	"\x05lease\x18\t \x01(\tR\x05lease\"\x86\x01\n" +
+	"\x05Lapse\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x01 \x01(\tR\n" +
+	"credential\x12/\n" +
+	"\x05since\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05since\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"S\n" +
 	"\fLoadResponse\x12\x12\n" +
@@ -3244,7 +3341,7 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var (
-	file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+	file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 	file_revokd_v1_cluster_proto_goTypes  = []any{
 		(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
 		(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
@@ -3277,113 +3374,116 @@ var (
 		(*Followers)(nil),                   // 28: revokd.v1.Followers
 		(*Follower)(nil),                    // 29: revokd.v1.Follower
 		(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
-		(*LoadRequest)(nil),                 // 31: revokd.v1.LoadRequest
-		(*LoadResponse)(nil),                // 32: revokd.v1.LoadResponse
-		(*LoadSample)(nil),                  // 33: revokd.v1.LoadSample
-		(*AuditRequest)(nil),                // 34: revokd.v1.AuditRequest
-		(*AuditResponse)(nil),               // 35: revokd.v1.AuditResponse
-		(*AuditLine)(nil),                   // 36: revokd.v1.AuditLine
-		(*BlocksRequest)(nil),               // 37: revokd.v1.BlocksRequest
-		(*BlocksResponse)(nil),              // 38: revokd.v1.BlocksResponse
-		(*BlockEntry)(nil),                  // 39: revokd.v1.BlockEntry
-		(*GossipKeysResponse_NodeKeys)(nil), // 40: revokd.v1.GossipKeysResponse.NodeKeys
-		nil,                                 // 41: revokd.v1.IdentityResponse.DigestsEntry
-		(*durationpb.Duration)(nil),         // 42: google.protobuf.Duration
-		(*timestamppb.Timestamp)(nil),       // 43: google.protobuf.Timestamp
-		(*StatusResponse)(nil),              // 44: revokd.v1.StatusResponse
-		(*Match)(nil),                       // 45: revokd.v1.Match
-		(*Who)(nil),                         // 46: revokd.v1.Who
-		RuleKind(0),                         // 47: revokd.v1.RuleKind
-		(*Rule)(nil),                        // 48: revokd.v1.Rule
+		(*Lapse)(nil),                       // 31: revokd.v1.Lapse
+		(*LoadRequest)(nil),                 // 32: revokd.v1.LoadRequest
+		(*LoadResponse)(nil),                // 33: revokd.v1.LoadResponse
+		(*LoadSample)(nil),                  // 34: revokd.v1.LoadSample
+		(*AuditRequest)(nil),                // 35: revokd.v1.AuditRequest
+		(*AuditResponse)(nil),               // 36: revokd.v1.AuditResponse
+		(*AuditLine)(nil),                   // 37: revokd.v1.AuditLine
+		(*BlocksRequest)(nil),               // 38: revokd.v1.BlocksRequest
+		(*BlocksResponse)(nil),              // 39: revokd.v1.BlocksResponse
+		(*BlockEntry)(nil),                  // 40: revokd.v1.BlockEntry
+		(*GossipKeysResponse_NodeKeys)(nil), // 41: revokd.v1.GossipKeysResponse.NodeKeys
+		nil,                                 // 42: revokd.v1.IdentityResponse.DigestsEntry
+		(*durationpb.Duration)(nil),         // 43: google.protobuf.Duration
+		(*timestamppb.Timestamp)(nil),       // 44: google.protobuf.Timestamp
+		(*StatusResponse)(nil),              // 45: revokd.v1.StatusResponse
+		(*Match)(nil),                       // 46: revokd.v1.Match
+		(*Who)(nil),                         // 47: revokd.v1.Who
+		RuleKind(0),                         // 48: revokd.v1.RuleKind
+		(*Rule)(nil),                        // 49: revokd.v1.Rule
 	}
 )
 
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	42, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	42, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	43, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	43, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
 	8,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
 	7,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	43, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	42, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	42, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	42, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	42, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	44, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	43, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	43, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	43, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	43, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
 	9,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	42, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	42, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	42, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	42, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	43, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	43, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	43, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	43, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
 	7,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	40, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	42, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	41, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	43, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
 	22, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	43, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	42, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
-	41, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
+	44, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	43, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	42, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
 	27, // 21: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	44, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	45, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
 	28, // 23: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
 	29, // 24: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
 	30, // 25: revokd.v1.Followers.slow:type_name -> revokd.v1.SlowHolder
-	42, // 26: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
-	42, // 27: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
-	42, // 28: revokd.v1.SlowHolder.longest:type_name -> google.protobuf.Duration
-	42, // 29: revokd.v1.SlowHolder.since_last:type_name -> google.protobuf.Duration
-	33, // 30: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	43, // 31: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	42, // 32: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	42, // 33: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	42, // 34: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	42, // 35: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	42, // 36: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	43, // 37: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	43, // 38: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	45, // 39: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	46, // 40: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
-	36, // 41: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	43, // 42: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
-	27, // 43: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	43, // 44: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	47, // 45: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
-	39, // 46: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
-	27, // 47: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
-	48, // 48: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
-	45, // 49: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
-	2,  // 50: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	3,  // 51: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	0,  // 52: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
-	5,  // 53: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	10, // 54: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	12, // 55: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	14, // 56: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	16, // 57: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	18, // 58: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	20, // 59: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	23, // 60: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	25, // 61: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	31, // 62: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	34, // 63: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	37, // 64: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
-	2,  // 65: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	4,  // 66: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	1,  // 67: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
-	6,  // 68: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	11, // 69: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	13, // 70: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	15, // 71: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	17, // 72: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	19, // 73: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	21, // 74: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	24, // 75: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	26, // 76: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	32, // 77: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	35, // 78: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	38, // 79: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
-	65, // [65:80] is the sub-list for method output_type
-	50, // [50:65] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	31, // 26: revokd.v1.Followers.lapses:type_name -> revokd.v1.Lapse
+	43, // 27: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	43, // 28: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	43, // 29: revokd.v1.SlowHolder.longest:type_name -> google.protobuf.Duration
+	43, // 30: revokd.v1.SlowHolder.since_last:type_name -> google.protobuf.Duration
+	43, // 31: revokd.v1.Lapse.since:type_name -> google.protobuf.Duration
+	34, // 32: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
+	44, // 33: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	43, // 34: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	43, // 35: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	43, // 36: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	43, // 37: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	43, // 38: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	44, // 39: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	44, // 40: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	46, // 41: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	47, // 42: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	37, // 43: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
+	44, // 44: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	27, // 45: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
+	44, // 46: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	48, // 47: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
+	40, // 48: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
+	27, // 49: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
+	49, // 50: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
+	46, // 51: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
+	2,  // 52: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	3,  // 53: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	0,  // 54: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
+	5,  // 55: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	10, // 56: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	12, // 57: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	14, // 58: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	16, // 59: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	18, // 60: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	20, // 61: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	23, // 62: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	25, // 63: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	32, // 64: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	35, // 65: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	38, // 66: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
+	2,  // 67: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	4,  // 68: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	1,  // 69: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
+	6,  // 70: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	11, // 71: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	13, // 72: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	15, // 73: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	17, // 74: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	19, // 75: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	21, // 76: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	24, // 77: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	26, // 78: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	33, // 79: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	36, // 80: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	39, // 81: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
+	67, // [67:82] is the sub-list for method output_type
+	52, // [52:67] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -3415,7 +3515,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -217,5 +217,6 @@ func TestLateLibraryIsNamed(t *testing.T) {
 	s.name = "worker-7-ab12"
 	s.pollUntil(s.node, time.Second, `"time_ms":\d+,"limit":"late"`) // without lease_ms
 	s.await(s.followers, `(?m)^worker-7-ab12 .* none \(late\)$`)
+	s.await(s.metrics(s.node), `revokd_lease_limited{limit="late"} [1-9]`)
 	s.await(s.node.Stderr, `withheld as late.* kind=library name=worker-7-ab12 address=127\.0\.0\.1:`)
 }

@@ -69,6 +69,7 @@ func Node(n *node.Node) meter.Collector {
 		m.emitTable(&st)
 		m.emitReplication(&st)
 		m.emitPeers(n.Peers())
+		m.emitLimits(n.Followers())
 		if st.Journal != nil {
 			m.emitJournal(st.Journal)
 		}
@@ -273,4 +274,14 @@ func (m emitter) emitJournal(j *journal.Stats) {
 	}
 	m.page.Histogram(namePrefix+"journal_commit_seconds", "Commit latency, from the write to the end of the fsync.",
 		j.Commit.Count, j.Commit.Sum.Seconds(), buckets)
+}
+
+func (m emitter) emitLimits(followers []node.Follower) {
+	counts := make(map[string]int)
+	for _, f := range followers {
+		counts[f.Limit]++
+	}
+	for _, limit := range []string{"expired", "late", "new"} {
+		gauge(m, "lease_limited", "Followers of this node with a short lease or none.", counts[limit], "limit", limit)
+	}
 }

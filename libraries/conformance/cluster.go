@@ -354,14 +354,21 @@ func (r *refusal) Error() string { return r.Message }
 
 // call calls a method of the API, and returns the consistency token (Revokd-After) of the response.
 func (c *cluster) call(n *node, as oracle.Writer, method, after string, question object, answer any) (string, error) {
-	r, err := http.NewRequest(http.MethodPost, "https://"+n.api+"/revokd.v1."+method, bytes.NewReader(encode(question)))
+	return c.post(n, as, "/revokd.v1."+method, "Revokd-After", after, question, answer)
+}
+
+// post is call for any path. It sends the header unless value is empty.
+func (c *cluster) post(
+	n *node, as oracle.Writer, path, header, value string, question object, answer any,
+) (string, error) {
+	r, err := http.NewRequest(http.MethodPost, "https://"+n.api+path, bytes.NewReader(encode(question)))
 	if err != nil {
 		return "", err
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Authorization", "Bearer "+secretOf(as))
-	if after != "" {
-		r.Header.Set("Revokd-After", after)
+	if value != "" {
+		r.Header.Set(header, value)
 	}
 
 	res, err := c.web.Do(r)

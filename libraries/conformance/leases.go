@@ -18,7 +18,8 @@ const (
 	afterFault = 5 * time.Second
 )
 
-// leaseCases share one lab. Each returns the time of its slowest write, and leaves all nodes running.
+// leaseCases share one lab. Each returns the time of its slowest write, and leaves all nodes running. Once a lease
+// has run out, those of its credential are short, so the cases that stop checkers come last.
 var leaseCases = []struct {
 	name  string
 	limit time.Duration // for that write
@@ -33,7 +34,6 @@ var leaseCases = []struct {
 	}},
 	{"a closed client", withoutLease, (*leaseLab).closeClient},
 	{"a rolling restart", withoutLease, (*leaseLab).rollingRestart},
-	{"paused checkers", afterFault, (*leaseLab).pauseCheckers},
 	{"a frozen node", afterFault, (*leaseLab).freezeNode},
 	{"a killed node", afterFault, (*leaseLab).killNode},
 	{"a partitioned node", afterFault, func(l *leaseLab) (time.Duration, error) { return l.partition(l.direct) }},
@@ -41,6 +41,8 @@ var leaseCases = []struct {
 		return l.partition(l.behind(0, l.nodes...))
 	}},
 	{"an outage", 0, (*leaseLab).outage},
+	{"paused checkers", afterFault, (*leaseLab).pauseCheckers},
+	{"short leases beside a frozen node", afterFault, (*leaseLab).freezeNodeOfShortLeases},
 	{"a killed checker", afterFault, (*leaseLab).killChecker},
 }
 
@@ -158,6 +160,27 @@ func (l *leaseLab) freezeNode() (time.Duration, error) {
 	err = l.nodes[0].signal("STOP")
 	took, played := l.play(r, nil, l.writer, l.checkers[0])
 	return took, errors.Join(err, played, l.nodes[0].signal("CONT"))
+}
+
+// freezeNodeOfShortLeases is freezeNode after the leases of the checkers have run out. Short ones end long before
+// silence is evidence of an outage, so a second round follows while the node stays frozen.
+func (l *leaseLab) freezeNodeOfShortLeases() (time.Duration, error) {
+	first, err := l.begin(l.direct)
+	if err != nil {
+		return 0, err
+	}
+	second, err := l.prepare()
+	if err == nil && l.follows {
+		err = until(l.expectShortLeases)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	err = l.nodes[0].signal("STOP")
+	took, played := l.play(first, nil, l.writer, l.checkers[0])
+	later, playedLater := l.play(second, nil, l.writer, l.checkers[0])
+	return max(took, later), errors.Join(err, played, playedLater, l.nodes[0].signal("CONT"))
 }
 
 // killNode kills the checkers' node and starts it again at once, so that it has forgotten leases that still run.

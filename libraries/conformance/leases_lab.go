@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -103,6 +104,29 @@ func (l *leaseLab) connect(addresses func() ([]string, error)) error {
 		}
 	}
 	return create(l.writer, l.url([]string{l.nodes[1].api, l.nodes[2].api, l.nodes[0].api}), false)
+}
+
+// expectShortLeases returns an error unless the checkers' node grants short leases to the first checker's credential.
+// The services do not report theirs, so it takes one itself.
+func (l *leaseLab) expectShortLeases() error {
+	var answer struct {
+		Run, Limit string
+		Position   int
+	}
+	id, limit := fmt.Sprintf("%016x", rand.Uint64()), ""
+	for _, header := range []string{"Revokd-Lease", "Revokd-Lease", "Revokd-Release"} { // the first learns the run
+		question := object{"run": answer.Run, "position": answer.Position}
+		_, err := l.post(l.nodes[0], oracle.Application, "/v1/sync", header, id, question, &answer)
+		if err != nil {
+			return err
+		}
+		limit = cmp.Or(answer.Limit, limit)
+	}
+
+	if limit != "expired" {
+		return fmt.Errorf("the limit of a new lease is %q, want expired", limit)
+	}
+	return nil
 }
 
 // trial is a write, and the verdict that it gives its tokens.

@@ -222,6 +222,12 @@ func (p *player) step(s step) (err error) {
 		return until(func() error { return p.expectReleased(p.lease, true) })
 	case "unreleased":
 		return cmp.Or(p.moment(), p.expectReleased(p.lease, false))
+	case "prompt":
+		return p.awaitPrompt()
+	case "named":
+		return p.expectName()
+	case "visited":
+		return until(func() error { return p.expectVisited(p.chosen) })
 	case "close":
 		return p.closeClient()
 	default:
@@ -469,6 +475,8 @@ func (p *player) direct(s step) (err error) {
 				n.run, n.first, n.ring, n.holder = n.run+"f", number(s.word(1)), nil, nil
 			case "fault":
 				n.fault = s.word(1)
+			case "limit":
+				n.limit = s.word(1)
 			case "stop":
 				n.server.Close()
 			case "set":

@@ -41,6 +41,9 @@ type stage struct {
 	over       chan struct{} // closed when the script has ended
 
 	leases map[string]*lease // by id. The nodes share them, as real ones pass a release on.
+	names  map[string]bool   // the values of Revokd-Name in polls with Revokd-Lease
+	polled time.Time         // when the latest of those polls was answered
+	prompt int               // number of those that have followed such an answer at once
 }
 
 // held is a response that is computed at once but sent only when the script releases it.
@@ -57,17 +60,23 @@ type scriptedNode struct {
 	verdicts map[string]string // by the name of the token; the default is active
 	settings map[string]int    // see the step "set" in scripts.txt
 	fault    string            // how responses are damaged (see respond), or empty
+	limit    string            // why its leases are short or withheld, or empty
+	visited  bool              // it has got a call of /v1/sync
 
 	holder    *lease // that of the latest poll which has confirmed changes of this run
 	confirmed int    // the position of that poll
 }
 
 func newStage(nodes int) *stage {
-	s := &stage{moved: make(chan struct{}), over: make(chan struct{}), leases: map[string]*lease{}}
+	s := &stage{
+		moved: make(chan struct{}), over: make(chan struct{}), leases: map[string]*lease{}, names: map[string]bool{},
+	}
 	for i := range nodes {
 		n := &scriptedNode{
 			stage: s, run: fmt.Sprint("a", i), first: 1000, verdicts: map[string]string{},
-			settings: map[string]int{"fresh_ms": 30000, "keep_ms": 300000, "holds": 1, "lease_ms": 2500},
+			settings: map[string]int{
+				"fresh_ms": 30000, "keep_ms": 300000, "holds": 1, "lease_ms": 2500, "quorum_ms": 2500,
+			},
 		}
 		n.server = httptest.NewServer(n)
 		s.nodes = append(s.nodes, n)
@@ -260,6 +269,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	}
 
 	n.calls++
+	n.visited = true
 	if len(call.Tokens) > 0 {
 		n.questions++
 		n.asked, n.sent = n, string(body)
@@ -268,6 +278,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 
 	// A long poll waits while the library is up to date and the node has no fault.
 	leaseMS, longest := n.grant(r, call)
+	limit := n.limit
 	timeout := time.After(longest)
 	wait := longest > 0 && len(call.Tokens)+len(call.After) == 0
 	for wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring) {
@@ -309,10 +320,18 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	if !n.hasQuorum() {
 		answer["no_quorum"] = true
 	}
-	if l := n.leaseOf(r, "Revokd-Lease"); n.settings["recall"] == 1 && l != nil && l.run == n.run {
-		answer["recall"] = true
-	} else if leaseMS > 0 && call.Run == n.run && n.hasQuorum() {
-		answer["lease_ms"] = leaseMS
+	if l := n.leaseOf(r, "Revokd-Lease"); l != nil {
+		n.polled = time.Now()
+		if n.settings["recall"] == 1 && l.run == n.run {
+			answer["recall"] = true
+		} else if call.Run == n.run && n.hasQuorum() {
+			if leaseMS > 0 {
+				answer["lease_ms"] = leaseMS
+			}
+			if limit != "" {
+				answer["limit"], answer["quorum_ms"] = limit, n.settings["quorum_ms"]
+			}
+		}
 	}
 	if n.settings["tells_time"] == 1 {
 		answer["time_ms"] = n.now()

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"maps"
 	"net/http"
 	"regexp"
+	"slices"
 	"time"
 )
 
@@ -14,7 +16,15 @@ type lease struct {
 	latePoll bool // it has been asked for after its release
 }
 
-var leaseID = regexp.MustCompile(`^[0-9a-fA-F]{16}$`)
+const (
+	withheldHold = 250 * time.Millisecond // for which a poll is held whose lease is withheld
+	promptGap    = 20 * time.Millisecond  // less than any backoff of a follower
+)
+
+var (
+	leaseID     = regexp.MustCompile(`^[0-9a-fA-F]{16}$`)
+	processName = regexp.MustCompile(`^[A-Za-z0-9._-]{0,48}-[0-9]+-[0-9a-f]{4}$`)
+)
 
 // leaseOf returns the lease that a header of r names, or nil if there is no such header. The caller holds n.mu.
 func (n *scriptedNode) leaseOf(r *http.Request, header string) *lease {
@@ -53,6 +63,10 @@ func (n *scriptedNode) grant(r *http.Request, call syncCall) (ms int, wait time.
 	}
 
 	n.holder, n.confirmed = l, call.Position
+	n.names[r.Header.Get("Revokd-Name")] = true
+	if time.Since(n.polled) < promptGap {
+		n.prompt++
+	}
 	if n.settings["recall"] == 0 && n.hasQuorum() {
 		ms = n.settings["lease_ms"]
 	}
@@ -60,6 +74,8 @@ func (n *scriptedNode) grant(r *http.Request, call syncCall) (ms int, wait time.
 		wait = min(wait, time.Duration(left)*time.Millisecond/2)
 	} else if ms > 0 {
 		wait = 0
+	} else if n.limit != "" {
+		wait = min(wait, withheldHold)
 	}
 	if ms > 0 {
 		l.run, l.end = n.run, n.passed+ms
@@ -121,6 +137,45 @@ func (s *stage) awaitLease(nodes []*scriptedNode) (l *lease, err error) {
 		l, err = s.awaitConfirmation(nodes)
 	}
 	return l, err
+}
+
+// awaitPrompt waits until a few more polls have followed the answer to the previous one at once. A slow machine only
+// makes that take longer.
+func (s *stage) awaitPrompt() error {
+	count := func() int {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.prompt
+	}
+
+	want := count() + 3
+	return until(func() error {
+		if count() < want {
+			return differs("the follower pauses between its polls")
+		}
+		return nil
+	})
+}
+
+// expectName returns an error unless all polls with Revokd-Lease have had the same, well-formed name.
+func (s *stage) expectName() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	names := slices.Sorted(maps.Keys(s.names))
+	if len(names) != 1 || !processName.MatchString(names[0]) {
+		return differs("the polls have Revokd-Name %q, want one HOSTNAME-PID-XXXX", names)
+	}
+	return nil
+}
+
+// expectVisited returns an error unless each of the nodes has got a call.
+func (s *stage) expectVisited(nodes []*scriptedNode) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.ContainsFunc(nodes, func(n *scriptedNode) bool { return !n.visited }) {
+		return differs("a node has got no call")
+	}
+	return nil
 }
 
 // expectReleased returns an error unless it is as want says whether a node has got the release of l.

@@ -85,14 +85,14 @@ class Evidence:
             return
         now = _clock.now()
         took = now - attempt.sent
-        tells = answer.cluster and answer.lease > 0 and took <= _TIMELY  # The leases of a sidecar vary too much.
-        renewed = tells and attempt.sent + answer.lease > self._wanes_until
+        tells = answer.cluster and answer.full_lease > 0 and took <= _TIMELY  # A sidecar's leases vary too much.
+        renewed = tells and attempt.sent + answer.full_lease > self._wanes_until
         with self._lock:
             news = now >= self._wanes_until or attempt.node in self._findings
         if answer.behind or renewed or news:
             self.end()
             if tells:
-                self._take_lease(answer.lease - took)
+                self._take_lease(answer.full_lease - took)
 
     def _take_lease(self, left: float) -> None:
         """A lease that wanes begins an inquiry, so that there can be evidence by its end."""

@@ -3,12 +3,20 @@
 import atexit
 import functools
 import os
+import re
+import socket
 import sys
 from collections.abc import Callable
 from typing import Any
 
 # Each releases a lease, and is told whether that is for good.
 holders: set[Callable[[bool], None]] = set()
+
+
+def make_name() -> str:
+    """Returns a name for this process. Its end tells containers apart that have the same host name and process id."""
+    host = re.sub(r"[^A-Za-z0-9._-]", "_", socket.gethostname()[:48])
+    return f"{host}-{os.getpid()}-{os.urandom(2).hex()}"
 
 
 def before_uwsgi_forks() -> bool:

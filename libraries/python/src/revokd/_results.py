@@ -137,6 +137,7 @@ class Receipt:
     """The node's whole answer."""
 
 
+LeaseState = Literal["full", "short", "none"]
 FilterState = Literal["loading", "on", "role", "too_large", "unsupported"]
 
 
@@ -173,3 +174,9 @@ class Status:
     following: bool
     filter: FilterStatus | None = None
     """None with filter=False, and by default until a node sends a filter or refuses one."""
+    name: str = ""
+    """The name of this process in `revokd followers`."""
+    lease: LeaseState = "none"
+    """Without a lease each check asks a node, unless max_lag is stated. A short one is renewed more often."""
+    limit: str | None = None
+    """Why the lease is short or withheld, such as "expired" or "late". It is "frozen" if the host stops threads."""

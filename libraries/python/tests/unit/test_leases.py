@@ -154,7 +154,7 @@ def test_a_watcher_keeps_the_follower_of_an_idle_process_but_not_its_lease(node,
 
 
 @pytest.mark.parametrize("host", ["lambda", "uwsgi"])
-def test_a_host_that_stops_threads_gets_no_lease(node, clock, monkeypatch, host):
+def test_a_host_that_stops_threads_gets_no_lease(node, clock, monkeypatch, caplog, host):
     if host == "lambda":
         monkeypatch.setenv("AWS_LAMBDA_FUNCTION_NAME", "login")
     else:
@@ -163,6 +163,7 @@ def test_a_host_that_stops_threads_gets_no_lease(node, clock, monkeypatch, host)
         client.allow("a.1.s")
         until(lambda: node.polls > 2)
         assert (node.holders, cached(client)) == ({}, False)
+        assert (client.status().lease, client.status().limit, caplog.messages) == ("none", "frozen", [])
 
 
 @pytest.mark.parametrize("style", ["threads", "asyncio"])

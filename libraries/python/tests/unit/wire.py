@@ -93,11 +93,12 @@ class Wire:
 
     def _post(self, number, request, timeout, held=0.0):
         head, _, body = request.partition(b"\r\n\r\n")
-        headers, node = dict(re.findall(r"Revokd-(\w+): (\w+)", head.decode())), self.nodes[number % len(self.nodes)]
+        headers, node = dict(re.findall(r"Revokd-(\w+): (\S+)", head.decode())), self.nodes[number % len(self.nodes)]
         if "Release" in headers:
             self.released.append((number, headers["Release"]))
         else:
-            self.calls.append(SimpleNamespace(node=number, lease=headers.get("Lease"), timeout=timeout, held=held))
+            lease, name = headers.get("Lease"), headers.get("Name")
+            self.calls.append(SimpleNamespace(node=number, lease=lease, name=name, timeout=timeout, held=held))
         assert len(self.calls) < 1000, "the library spins"
         answer, error, takes = node.answer(json.loads(body), headers.get("Lease")), node.error, node.takes
         meanwhile, node.meanwhile = node.meanwhile, None

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
 const (
@@ -162,17 +164,17 @@ func (l *leaseLab) freezeNode() (time.Duration, error) {
 	return took, errors.Join(err, played, l.nodes[0].signal("CONT"))
 }
 
-// freezeNodeOfShortLeases is freezeNode after the leases of the checkers have run out. Short ones end long before
-// silence is evidence of an outage, so a second round follows while the node stays frozen.
+// freezeNodeOfShortLeases is freezeNode with short leases. They end long before silence is evidence of an outage. A
+// second round follows while the node stays frozen.
 func (l *leaseLab) freezeNodeOfShortLeases() (time.Duration, error) {
+	if err := cmp.Or(l.shortenLeases(oracle.Application), l.shortenLeases(subscriber)); err != nil {
+		return 0, err
+	}
 	first, err := l.begin(l.direct)
 	if err != nil {
 		return 0, err
 	}
 	second, err := l.prepare()
-	if err == nil && l.follows {
-		err = until(l.expectShortLeases)
-	}
 	if err != nil {
 		return 0, err
 	}

@@ -106,27 +106,30 @@ func (l *leaseLab) connect(addresses func() ([]string, error)) error {
 	return create(l.writer, l.url([]string{l.nodes[1].api, l.nodes[2].api, l.nodes[0].api}), false)
 }
 
-// expectShortLeases returns an error unless the checkers' node grants short leases to the first checker's credential.
-// The services do not report theirs, so it takes one itself.
-func (l *leaseLab) expectShortLeases() error {
-	var answer struct {
-		Run, Limit string
-		Position   int
-	}
-	id, limit := fmt.Sprintf("%016x", rand.Uint64()), ""
-	for _, header := range []string{"Revokd-Lease", "Revokd-Lease", "Revokd-Release"} { // the first learns the run
-		question := object{"run": answer.Run, "position": answer.Position}
-		_, err := l.post(l.nodes[0], oracle.Application, "/v1/sync", header, id, question, &answer)
-		if err != nil {
+// shortenLeases lets leases of a credential run out at the checkers' node, until that node limits the next one. A node
+// that is slow itself excuses them.
+func (l *leaseLab) shortenLeases(as oracle.Writer) error {
+	return until(func() error {
+		var answer struct {
+			Run, Limit string
+			Position   int
+		}
+		id := fmt.Sprintf("%016x", rand.Uint64())
+		call := func(header string) error {
+			question := object{"run": answer.Run, "position": answer.Position}
+			_, err := l.post(l.nodes[0], as, "/v1/sync", header, id, question, &answer)
 			return err
 		}
-		limit = cmp.Or(answer.Limit, limit)
-	}
 
-	if limit != "expired" {
-		return fmt.Errorf("the limit of a new lease is %q, want expired", limit)
-	}
-	return nil
+		if err := cmp.Or(call("Revokd-Lease"), call("Revokd-Lease")); err != nil { // the first learns the run
+			return err
+		}
+		if answer.Limit != "" {
+			return call("Revokd-Release")
+		}
+		time.Sleep(leaseTime + time.Second)
+		return fmt.Errorf("the leases of %s have no limit, although some have run out", as.Name)
+	})
 }
 
 // trial is a write, and the verdict that it gives its tokens.

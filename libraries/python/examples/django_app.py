@@ -1,10 +1,11 @@
-"""Django REST framework and SimpleJWT with revokd: python django_app.py runserver.
+"""Django REST framework and SimpleJWT with revokd: python django_app.py runserver --noreload.
 
 In your project the parts belong into settings.py, views.py and urls.py.
 """
 
 # ruff: noqa: E402
 
+import signal
 import sys
 
 import django
@@ -106,4 +107,5 @@ for name, password in PASSWORDS.items():
         User.objects.create_user(name, password=password)
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # A normal exit releases revokd's lease.
     execute_from_command_line(sys.argv)

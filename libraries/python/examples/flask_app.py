@@ -1,10 +1,16 @@
 """Flask-JWT-Extended with revokd: flask --app flask_app run."""
 
+import signal
+import sys
+
 from flask import Flask, abort, request
 from flask_jwt_extended import create_access_token, create_refresh_token, get_jwt_identity, jwt_required
 from users import PASSWORDS, SECRET
 
 from revokd.flask import JWTManager  # in place of that of flask_jwt_extended
+
+if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:  # as with flask run. A normal exit releases revokd's lease.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
 app = Flask(__name__)
 app.config["JWT_SECRET_KEY"] = SECRET

@@ -36,6 +36,16 @@ def release_at_exit(pid: int) -> None:
     atexit.register(_release, True)
     if util := sys.modules.get("multiprocessing.util"):  # Its children end without atexit.
         util.Finalize(None, _release, (True,), exitpriority=0)
+    if uwsgi := sys.modules.get("uwsgi"):  # With gevent it skips atexit, and calls only this hook.
+        hook = getattr(uwsgi, "atexit", lambda: None)
+
+        def hook_and_release() -> None:
+            try:
+                hook()
+            finally:
+                _release(True)
+
+        vars(uwsgi)["atexit"] = hook_and_release
     if server := getattr(sys.modules.get("uvicorn"), "Server", None):
         shutdown = server.shutdown
 

@@ -12,7 +12,8 @@ import flask
 import flask_jwt_extended as extended
 import jwt
 import pytest
-from rig import EXAMPLES, SECRET, Node, patient, sign
+from granter import serve
+from rig import EXAMPLES, PATIENCE, SECRET, Node, patient, sign, until
 from test_adapters import run_django
 from test_keyless import FORMER
 from test_logins import COMMANDS, UVICORN, Login
@@ -60,6 +61,21 @@ def app(request, node, tmp_path):
 
 def signed_again(token, secret=SECRET, **changes):
     return jwt.encode({**jwt.decode(token, options={"verify_signature": False}), **changes}, secret, "HS256")
+
+
+granter = pytest.fixture(serve, name="granter")
+PROGRAMS = {**COMMANDS, "guide": ["uvicorn", "app:app", *UVICORN]}
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_each_program_releases_its_lease_at_sigterm(program, granter, tmp_path):
+    (tmp_path / "app.py").write_text(block("program"))
+    with patient(tmp_path, granter.url, *PROGRAMS[program], path=f"{tmp_path}:{EXAMPLES}") as app:
+        assert Login(app).me() == 200
+        until(lambda: granter.holders, "a lease")
+        app.process.terminate()
+        app.process.wait(PATIENCE)
+        until(lambda: not granter.holders, "the release")
 
 
 def test_the_three_logouts(app, node):

@@ -12,7 +12,7 @@ revokd.allow(os.environ["TOKEN"])
 def report(verdict):
     status = revokd.status()
     return json.dumps(
-        {"pid": os.getpid(), "verdict": verdict.kind, "hits": status.hits, "calls": status.calls}
+        {"pid": os.getpid(), "verdict": verdict.kind, "hits": status.hits, "calls": status.calls, "lease": status.lease}
     ).encode()
 
 

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from granter import serve
 from rig import PATIENCE, Node, application, sign, until
 
 from revokd import Revokd
@@ -26,6 +27,9 @@ HOSTS = {
     "uvicorn": ["uvicorn", "hosted:asgi", "--workers=2", "--port={port}", "--lifespan=off", "--no-access-log"],
 }
 HOSTS["uvicorn"].append(f"--timeout-worker-healthcheck={PATIENCE}")
+
+
+granter = pytest.fixture(serve, name="granter")
 
 
 @pytest.fixture
@@ -87,6 +91,19 @@ def test_every_worker_hears_of_a_revocation(host, node, tmp_path):
 
         app.process.terminate()
         app.process.wait(PATIENCE)
+
+
+STOPPED = {**HOSTS, "uwsgi-gevent": [*UWSGI, "--gevent=10", "--gevent-early-monkey-patch"]}
+
+
+@pytest.mark.parametrize("host", STOPPED)
+def test_every_worker_releases_its_lease_at_sigterm(host, granter, tmp_path):
+    token = sign()
+    with application(tmp_path, granter.url, *STOPPED[host], path=Path(__file__).parent, TOKEN=token) as app:
+        until(lambda: app.call("GET", "/", token).json()["lease"] == "full")
+        app.process.terminate()
+        app.process.wait(PATIENCE)
+        until(lambda: not granter.holders, "the releases")
 
 
 @pytest.mark.parametrize("host", ["gunicorn-threads", "gunicorn-gevent", "uvicorn"])

@@ -30,7 +30,9 @@ class LimitLog:
 
     def note(self, answer: Answer) -> None:
         """Takes the answer to a poll. A change that comes too soon is logged later, if it lasts."""
-        if answer.limit == "new" or not (answer.lease or answer.limit):  # Each forked job begins as new.
+        if answer.limit == "new":  # as each forked job is
+            return
+        if not answer.full_lease and answer.limit != "sidecar":  # The node has no lease to give, whatever the limit.
             return
         state = "withheld" if not answer.lease else "short" if answer.limit else "full"
         now = _clock.now()

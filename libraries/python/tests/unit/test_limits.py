@@ -81,6 +81,12 @@ def test_the_start_of_a_job_logs_nothing(wire, caplog, limit, levels):
     assert logged(wire, caplog, {**WITHHELD, "limit": limit}, {}) == levels
 
 
+@pytest.mark.parametrize(("limit", "levels"), [("expired", []), ("late", []), ("sidecar", ["WARNING"])])
+def test_a_node_without_a_lease_of_its_own_withholds_none(wire, caplog, limit, levels):
+    wire.open()
+    assert logged(wire, caplog, {"lease_ms": 0, "limit": limit}) == levels
+
+
 def test_an_unknown_limit_is_taken_as_it_is(wire, caplog):
     wire.open()
     assert logged(wire, caplog, {**WITHHELD, "limit": "later"}) == ["WARNING"]

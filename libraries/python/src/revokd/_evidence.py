@@ -89,6 +89,7 @@ class Evidence:
         renewed = tells and attempt.sent + answer.full_lease > self._wanes_until
         with self._lock:
             news = now >= self._wanes_until or attempt.node in self._findings
+            self._in_vain[attempt.node] = 0.0  # also while a lease wanes: one slow probe must not make it silent
         if answer.behind or renewed or news:
             self.end()
             if tells:

@@ -486,6 +486,14 @@ def test_the_time_that_a_lease_has_lost_counts_unless_the_process_stood_still(wi
     assert inquire(wire, monkeypatch)[1][0] == seconds
 
 
+def test_an_address_that_answers_while_a_lease_wanes_has_not_been_asked_in_vain(wire, monkeypatch):
+    wire.open(2)
+    grant(wire, 3500)
+    grant(wire, 1000, takes=0)
+    wire.process._probe(1)
+    assert inquire(wire, monkeypatch)[1][0] == 2
+
+
 def test_a_lease_that_a_stall_has_shortened_does_not_wane(wire):
     (node,) = wire.open()
     grant(wire, 3500)

@@ -48,6 +48,7 @@ var scenarios = []scenario{
 	{"scale", measureScale, 150, true},
 	{"recovery", measureRecovery, 200, true},
 	{"deployment", measureDeployment, 120, true},
+	{neighboursScenario, measureNeighbours, 760, true},
 	{"writes", measureWrites, 25, false},
 	{"slowdisk", measureSlowDisk, 50, false},
 	{"rotate", measureRotations, 7, false},
@@ -72,7 +73,7 @@ type options struct {
 	command string // what was built for the scenario: programs in other languages, or the previous release
 
 	replicas int    // if not 0, the only number of replicas in the scenarios that have many
-	crowd    string // a regular expression for the contenders of those in which many replicas follow
+	crowd    string // a regular expression for the contenders of those in which many replicas follow, or for neighbours
 }
 
 func main() {
@@ -93,12 +94,13 @@ func run() error {
 	flag.StringVar(&o.program, "program", "", "measure this revokd, instead of building one")
 	flag.IntVar(&o.replicas, "replicas", 0, "only this number of replicas in replicas, scale, recovery and deployment")
 	flag.StringVar(&o.crowd, "crowd", "", "only the contenders of replicas and scale that match this regular "+
-		"expression, of go, redis and floor, each with /tls or /plain, and polls/tls")
+		"expression, of go, redis and floor, each with /tls or /plain, and polls/tls; or only such neighbours")
 	publish := flag.Bool("publish", false, "measure nothing: write the report and the manual's figures from "+published)
 	child := flag.Bool("child", false, "internal: run one scenario in this process, and write its result to -out")
 	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
 	serve := flag.Bool("serve", false, "internal: be the Go application")
 	follow := flag.Bool("follow", false, "internal: be a process of a crowd")
+	worker := flag.Bool("work", false, "internal: be the worker for Go")
 	floor := flag.String("floor", "", "internal: be the bare server, on this address")
 	flag.Parse()
 
@@ -107,6 +109,8 @@ func run() error {
 		return serveApplications(flag.Args())
 	case *follow:
 		return obeyOrders(os.Stdin, os.Stdout)
+	case *worker:
+		return work(os.Stdin, os.Stdout)
 	case *floor != "":
 		return serveFloor(*floor)
 	}

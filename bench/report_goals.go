@@ -27,6 +27,8 @@ const (
 	memoryLimitName = "50 KiB"
 	oneDialName     = "1 dial"
 	oneSecondName   = "1 s"
+	onePercentName  = "1 %"
+	allChecksName   = "all checks"
 )
 
 // goalGroups have the goals that are met or worked towards. Everything else is a plain figure.
@@ -37,6 +39,7 @@ var goalGroups = []struct {
 	{"Goals of the libraries and of many replicas", mainGoals},
 	{"Other goals", goals},
 	{"Goals of the filter", filterGoals()},
+	{"Goals beside sick neighbours", neighbourGoals},
 }
 
 // mainGoals are for default settings.
@@ -78,6 +81,14 @@ var goals = []goal{
 	{{besideRedis(withTLS.firstRevocationTable(manyReplicas), lastReplica), 10, 2}},
 	{{row{recoveryTable(manyReplicas), dialsOfEach, afterPause, oneDialName}, 5, 2}},
 	{{row{deploymentTable(fewReplicas), slowest, duringStart, oneSecondName}, 1, none}},
+}
+
+// neighbourGoals have none for revoked tokens, because one that is accepted fails the run.
+var neighbourGoals = []goal{
+	{{slowLogoutsRow, 1, 0.01}}, // the aim is less than one logout
+	{{slowedMedianRow, 3, 1.2}},
+	{{slowDeploymentRow, 8, 2}},
+	{{fromMemoryRow, 0.99, none}},
 }
 
 // filterGoals bound what the filter costs where it gains nothing, and how long a stated one outlasts its node.

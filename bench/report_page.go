@@ -35,7 +35,35 @@ func pageFigures(all results) string {
 	if runs := all.ofPage().inOrder(); len(runs) > 0 {
 		text = fmt.Sprintf("The benchmark measured %s.\n", runs[0].source())
 	}
-	return text + pageWarning(all) + "\n" + rowsTable(pageRows(all), all).markdown()
+	return text + pageWarning(all) + "\n" + rowsTable(pageRows(all), all).markdown() + worstNeighbour(all)
+}
+
+// worstNeighbour is a paragraph about the one with the most slow logouts, and among equals the highest median. It
+// names its own commit, because that scenario is measured apart.
+func worstNeighbour(all results) string {
+	runs := all[neighboursScenario]
+	if len(runs) == 0 {
+		return ""
+	}
+	r := runs[0]
+	sick := slices.DeleteFunc(slices.Clone(r.Figures), func(f figure) bool {
+		return f.Table != sickTable || f.Metric != overSecond
+	})
+	if len(sick) == 0 {
+		return ""
+	}
+
+	of := func(f figure, m metric) float64 {
+		v, _ := r.value(f.Table, f.Subject, m) // each neighbour has all figures
+		return v
+	}
+	worst := slices.MaxFunc(sick, func(a, b figure) int {
+		return cmp.Or(cmp.Compare(a.Value, b.Value), cmp.Compare(of(a, p50), of(b, p50)))
+	})
+	return fmt.Sprintf("\nBeside the worst of %d sick neighbours, %s, %s of logouts took over 1 s, and their median "+
+		"was %s instead of %s (one run, commit %s).\n", len(sick), worst.Subject, overSecond.format(worst.Value),
+		p50.format(of(worst, p50)), p50.format(of(worst, p50Alone)), r.Machine.Commit,
+	) + warning(doubts(results{neighboursScenario: runs}))
 }
 
 // readmeFigures has only latencies, and so needs no column for the figure.

@@ -52,18 +52,24 @@ const (
 	failedWrites  metric = "failed revocations"
 	refusedChecks metric = "good tokens refused"
 	dialsOfEach   metric = "dials of each replica"
+
+	// Beside neighbours. All but the first may be 0.
+	p50Alone   metric = "p50 without the neighbour"
+	overSecond metric = "logouts over 1 s"   // a share
+	fromMemory metric = "checks from memory" // a share
+	lateTokens metric = "tokens accepted after their logout"
 )
 
 func (m metric) mayBeZero() bool {
 	switch m {
 	case accepted, passes, serves, serverCPU, uncached,
-		clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
+		clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach, overSecond, fromMemory, lateTokens:
 		return true
 	}
 	return false
 }
 
-func (m metric) moreIsBetter() bool { return m == throughput || m == serves }
+func (m metric) moreIsBetter() bool { return m == throughput || m == serves || m == fromMemory }
 
 // never is the latency of what did not arrive. It is finite, because JSON has no infinity.
 const never = 1e9 * time.Second
@@ -78,7 +84,7 @@ func (m metric) format(v float64) string {
 		return digits(v, 3) + " B"
 	case m == replicaMemory:
 		return digits(v/1024, 3) + " KiB"
-	case m == failedWrites, m == refusedChecks, m == dialsOfEach:
+	case m == failedWrites, m == refusedChecks, m == dialsOfEach, m == lateTokens:
 		return digits(v, 3)
 	case m == throughput && v >= 1e6:
 		return digits(v/1e6, 3) + " M/s"
@@ -86,7 +92,7 @@ func (m metric) format(v float64) string {
 		return digits(v/1e3, 3) + " k/s"
 	case m == throughput:
 		return digits(v, 3) + "/s"
-	case m == lost, m == accepted, m == uncached:
+	case m == lost, m == accepted, m == uncached, m == overSecond, m == fromMemory:
 		return digits(v*100, 3) + " %"
 	case v == 0:
 		return "0"

@@ -124,4 +124,9 @@ var (
 	remoteRow         = row{remoteTable(1), p50, checkByRedis, jwtAndMGet}
 	rotationRow       = row{rotationTable, cpu, rotateByClient, rotateByLua}
 	logoutRow         = row{withoutTLS.logoutTable(manyReplicas), p50, revokdName, floorName}
+
+	slowLogoutsRow    = row{worstSickTable, overSecond, revokdName, onePercentName}
+	slowedMedianRow   = row{worstSickTable, p50, revokdName, aloneName}
+	fromMemoryRow     = row{worstSickTable, fromMemory, revokdName, allChecksName}
+	slowDeploymentRow = row{worstKillTable, overSecond, revokdName, onePercentName}
 )

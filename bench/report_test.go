@@ -98,6 +98,9 @@ func TestEveryGoalHasFigures(t *testing.T) {
 	if len(all["uncleared"]) > 0 && len(all["herd"]) > 0 {
 		list = slices.Concat(goals, filterGoals())
 	}
+	if len(all[neighboursScenario]) > 0 {
+		list = slices.Concat(list, neighbourGoals)
+	}
 	for _, b := range slices.Concat(list...) {
 		if len(b.pairs(all)) == 0 {
 			t.Errorf("pairs of %q beside %s is empty, want figures", b.what(), b.other)

@@ -18,6 +18,9 @@ import (
 
 const clusterSecretFile = "cluster.secret"
 
+// Callers in the cluster secret, beside the admin.
+const appName, readerName = "app", "monitor"
+
 // secureCluster is three nodes with a cluster secret, and so with TLS, as in production.
 type secureCluster struct {
 	nodes []*node
@@ -64,18 +67,15 @@ func (r *rig) startSecureCluster(ctx context.Context, wrapper ...string) (*secur
 func (r *rig) makeSecret(ctx context.Context, addrs []string) (url string, admin credential, err error) {
 	var failure firstError
 	revokd := func(args ...string) string {
-		cmd := exec.CommandContext(ctx, r.program, args...)
-		cmd.Dir, cmd.Stderr, cmd.Env = r.dir, os.Stderr, []string{"REVOKD_CLUSTER_SECRET_FILE=" + clusterSecretFile}
-		out, err := cmd.Output()
-		if err != nil {
-			failure.set(fmt.Errorf("revokd %s: %w", strings.Join(args, " "), err))
-		}
-		return string(out)
+		out, err := r.revokd(ctx, args...)
+		failure.set(err)
+		return out
 	}
 
 	file, text := filepath.Join(r.dir, clusterSecretFile), revokd("secret", "new")
 	failure.set(os.WriteFile(file, []byte(text), 0o600))
 	text += revokd("secret", "add", "bench", "--role", "admin")
+	text += revokd("secret", "add", readerName, "--role", "reader")
 	failure.set(os.WriteFile(file, []byte(text), 0o600))
 
 	nodes := strings.Join(addrs, ",")
@@ -83,6 +83,17 @@ func (r *rig) makeSecret(ctx context.Context, addrs []string) (url string, admin
 	admin, err = newCredential(revokd("url", "bench", "--nodes", nodes))
 	failure.set(err)
 	return url, admin, failure.get()
+}
+
+// revokd runs a command with the cluster secret, and returns its output.
+func (r *rig) revokd(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, r.program, args...)
+	cmd.Dir, cmd.Stderr, cmd.Env = r.dir, os.Stderr, []string{"REVOKD_CLUSTER_SECRET_FILE=" + clusterSecretFile}
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("revokd %s: %w", strings.Join(args, " "), err)
+	}
+	return string(out), nil
 }
 
 // start returns when the node is ready.

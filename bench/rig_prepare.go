@@ -44,6 +44,8 @@ func prepare(ctx context.Context, root, tmp, name string, builds map[string]func
 		return "", cmp.Or(err, installed("taskset"))
 	case "release":
 		return buildPrevious(ctx, root, tmp)
+	case neighboursScenario:
+		return prepareNeighbours(root, builds)
 	case "herd", "uncleared":
 		var workers []string
 		for _, l := range libraries {

@@ -93,7 +93,12 @@ func (f *fleet) shrink(size int) {
 }
 
 // syncVerdicts returns how many tokens a node has checked for libraries.
-func syncVerdicts(url string) (sum float64, err error) {
+func syncVerdicts(url string) (float64, error) {
+	return sumOfMetric(url, "revokd_sync_verdicts_total{")
+}
+
+// sumOfMetric adds up the series of a node or sidecar whose lines have a prefix.
+func sumOfMetric(url, prefix string) (sum float64, err error) {
 	res, err := httpClient.Get(url + "/metrics")
 	if err != nil {
 		return 0, err
@@ -102,7 +107,7 @@ func syncVerdicts(url string) (sum float64, err error) {
 
 	text, err := io.ReadAll(res.Body)
 	for line := range strings.Lines(string(text)) {
-		if err == nil && strings.HasPrefix(line, "revokd_sync_verdicts_total{") {
+		if err == nil && strings.HasPrefix(line, prefix) {
 			var count float64
 			count, err = strconv.ParseFloat(strings.Fields(line)[1], 64)
 			sum += count

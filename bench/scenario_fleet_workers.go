@@ -23,6 +23,9 @@ import (
 //	                           worker for Node.js can have more than one
 //	time ID TOKEN ID ...       the nanoseconds of each check that has accepted its token
 //	filter                     the state of the filter or "none", and how many tokens it has cleared
+//	hit ID TOKEN               1 if it has accepted the token from memory, else 0
+//	block ID TOKEN             Node.js: checks, blocks its event loop for 1 s, and answers 1 if it has accepted
+//	fork ID TOKEN              Python: the same for a child that checks, works for 0.25 s, and ends with os._exit
 type worker struct {
 	cmd *exec.Cmd
 
@@ -50,7 +53,10 @@ func loadsFilter(name string) bool { return name == revokdName || name == filter
 func (l login) words() string { return l[tokenShape] + " " + l.token() }
 
 func (r *rig) startWorker(flags []string) (*worker, error) {
-	args := slices.Insert(strings.Fields(r.command), 1, flags...)
+	return r.startWorkerWith(slices.Insert(strings.Fields(r.command), 1, flags...))
+}
+
+func (r *rig) startWorkerWith(args []string) (*worker, error) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = r.dir, os.Stderr, dieWithParent()
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "NODE_ENV=production"}
@@ -78,13 +84,11 @@ func (w *worker) stop() {
 func (w *worker) ask(words ...any) (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, err := fmt.Fprintln(w.in, words...); err != nil {
-		return "", err
-	}
-
+	_, unsent := fmt.Fprintln(w.in, words...)
 	answer, err := w.out.ReadString('\n')
-	if err != nil {
-		return "", fmt.Errorf("a worker has ended: %w", err)
+	if err = cmp.Or(unsent, err); err != nil {
+		w.stop() // for its exit status
+		return "", fmt.Errorf("a worker of %s has ended with %v: %w", w.cmd.Args[0], w.cmd.ProcessState, err)
 	}
 	return strings.TrimSpace(answer), nil
 }

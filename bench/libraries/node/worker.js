@@ -40,6 +40,17 @@ async function timeAccepted(words) {
   return times.join(' ');
 }
 
+async function hit(id, token) {
+  const before = client.status().hits;
+  return Number((await accepts(id, token)) && client.status().hits > before);
+}
+
+async function block(id, token) {
+  const accepted = await accepts(id, token);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000); // unlike a loop, it takes no CPU time
+  return Number(accepted);
+}
+
 async function reopen(url) {
   await client?.close();
   [client, accepts] = await open(url);
@@ -52,6 +63,10 @@ function answer(words) {
       return reopen(words[1]);
     case 'time':
       return timeAccepted(words);
+    case 'hit':
+      return hit(words[1], words[2]);
+    case 'block':
+      return block(words[1], words[2]);
     case 'filter': {
       const { state, cleared } = client.status().filter ?? { state: 'none', cleared: 0 };
       return `${state} ${cleared}`;

@@ -35,6 +35,15 @@ def time_accepted(accepts: Check, words: list[str]) -> str:
     return " ".join(map(str, times))
 
 
+def run_job(accepts: Check, words: list[str]) -> bool:
+    child = os.fork()
+    if child == 0:
+        accepted = accepts(*words)
+        time.sleep(0.25)
+        os._exit(0 if accepted else 1)
+    return os.waitpid(child, 0)[1] == 0
+
+
 def main() -> None:
     client: Any = None
     answer: object
@@ -47,6 +56,11 @@ def main() -> None:
             answer = "open"
         elif command == "time":
             answer = time_accepted(accepts, words)
+        elif command == "hit":
+            before = client.status().hits
+            answer = int(accepts(*words) and client.status().hits > before)
+        elif command == "fork":
+            answer = int(run_job(accepts, words))
         elif command == "filter":
             status = client.status().filter
             answer = f"{status.state} {status.cleared}" if status else "none 0"

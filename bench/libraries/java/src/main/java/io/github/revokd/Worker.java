@@ -29,6 +29,7 @@ public final class Worker {
         String answer = switch (words[0]) {
             case "open" -> open(words[1]);
             case "time" -> timeAccepted(words);
+            case "hit" -> hit(words[1], words[2]);
             case "filter" -> filterStatus();
             default -> countAccepted(words);
         };
@@ -71,6 +72,11 @@ public final class Worker {
             }
         }
         return times.toString();
+    }
+
+    private String hit(String id, String token) {
+        long before = ((Revokd) client).status().hits();
+        return accepts.test(id, token) && ((Revokd) client).status().hits() > before ? "1" : "0";
     }
 
     private String filterStatus() {

@@ -145,7 +145,7 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## all benchmarks, beside Redis, NATS and others: about 90 minutes on an idle machine; see bench/README.md
+bench: ## all benchmarks, beside Redis, NATS and others: about 100 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
 

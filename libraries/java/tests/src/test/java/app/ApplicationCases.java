@@ -17,14 +17,16 @@ import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** What only a whole application has. */
-@SpringBootTest(properties = "management.endpoint.health.show-components=always")
+@SpringBootTest(properties = "management.endpoint.health.show-details=always")
 abstract class ApplicationCases extends ServletCases {
     @Autowired
     MeterRegistry meters;
 
     @Test
     void theHealthIndicatorAsksANode(FakeRevokd fake) throws Exception {
-        mvc.perform(get("/actuator/health")).andExpect(jsonPath("$.components.revokd.status").value("UP"));
+        mvc.perform(get("/actuator/health")).andExpect(jsonPath("$.components.revokd.status").value("UP"))
+                .andExpect(jsonPath("$.components.revokd.details.lease").value("none"))
+                .andExpect(jsonPath("$.components.revokd.details.name").isString());
         fake.outage();
         mvc.perform(get("/actuator/health"))
                 .andExpectAll(status().isServiceUnavailable(), jsonPath("$.components.revokd.status").value("DOWN"));

@@ -62,8 +62,8 @@ final class Evidence {
     /** Takes the lease in the answer to a poll. Reports whether it begins to wane, so that the others must be asked. */
     synchronized boolean beginsToWane(Answer answer, long sent) {
         long now = clock.now();
-        long end = sent + answer.lease();
-        if (!answer.cluster() || answer.lease() == 0 || now - sent > TIMELY) { // A sidecar's leases vary too much.
+        long end = sent + answer.unlimitedLease();
+        if (!answer.cluster() || end == sent || now - sent > TIMELY) { // A sidecar's leases vary too much.
             return false;
         }
         if (now < wanesUntil) {

@@ -1,8 +1,11 @@
 package io.github.revokd;
 
 import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.security.SecureRandom;
 import java.util.HexFormat;
+import java.util.concurrent.ThreadLocalRandom;
 
 /**
  * The promise of a node that no write returns before the follower has confirmed it, or the lease has run out. Its end
@@ -11,25 +14,47 @@ import java.util.HexFormat;
 final class Lease {
     private static final long RELEASE_WAIT = 500; // milliseconds
     private static final long DORMANT = 10_000; // milliseconds without a poll, after which an id is not used again
+    private static final long MAX_HOLD = 1000; // milliseconds
+    private static final long WITHHELD_HOLD = 250; // milliseconds for which a node holds a poll that gets no lease
+    // Every write would wait out the lease of a process that its host freezes between requests.
+    private static final boolean FROZEN = System.getenv("AWS_LAMBDA_FUNCTION_NAME") != null;
+
+    final String name = name(host()); // It outlasts the ids, so that a node can keep a record of this process.
 
     private final State state;
+    private final LeaseLog log = new LeaseLog(name);
     private String id; // null until the next poll
     private Nodes.Node granter; // or, before a grant, the node that was asked first
     private Memory covered; // null before a grant
+    private Grant latest = Grant.NONE;
+    private long hold = MAX_HOLD;
     private long asked;
     private boolean closed;
+
+    /** What a node has answered to a poll. limit is empty unless the lease is short or withheld. */
+    record Grant(Status.LeaseKind kind, String limit) {
+        static final Grant NONE = new Grant(Status.LeaseKind.NONE, FROZEN ? "frozen" : "");
+        static final Grant FULL = new Grant(Status.LeaseKind.FULL, "");
+
+        static Grant of(Answer answer) {
+            if (answer.lease() == 0) {
+                return new Grant(Status.LeaseKind.NONE, answer.limit());
+            }
+            return answer.limit().isEmpty() ? FULL : new Grant(Status.LeaseKind.SHORT, answer.limit());
+        }
+    }
 
     Lease(State state) {
         this.state = state;
     }
 
-    /** Returns the id for a poll, or null after {@link #close}. */
+    /** Returns the id for a poll, or null if the process wants no lease. */
     synchronized String ask(Nodes.Node node, long now) {
         if (now - asked > DORMANT) { // Processes that are restored from one snapshot must not confirm for each other.
             release();
         }
         asked = now;
-        if (id == null && !closed) {
+        if (id == null && !closed && !FROZEN) {
             id = HexFormat.of().toHexDigits(new SecureRandom().nextLong());
             granter = node;
         }
@@ -44,11 +69,32 @@ final class Lease {
             }
         } else if (answer.recall()) {
             release();
-        } else if (answer.lease() > 0 && memory != null) {
-            granter = node;
-            covered = memory;
-            memory.leasedUntil = Math.max(memory.leasedUntil, sent + answer.lease());
+        } else if (memory != null && (answer.lease() > 0 || !answer.limit().isEmpty())) {
+            if (answer.lease() > 0) {
+                granter = node;
+                covered = memory;
+                memory.leasedUntil = Math.max(memory.leasedUntil, sent + answer.lease());
+            }
+
+            long now = state.settings.clock().now();
+            latest = Grant.of(answer);
+            hold = switch (latest.kind) {
+                case FULL -> MAX_HOLD;
+                case SHORT -> Math.min((sent + answer.lease() - now) / 3, MAX_HOLD);
+                case NONE -> WITHHELD_HOLD;
+            };
+            log.note(latest, now);
         }
+    }
+
+    /** Returns for how long a node may hold the next poll, which should be overdue before a short lease ends. */
+    synchronized long hold() {
+        return hold;
+    }
+
+    /** Returns the latest grant, unless its lease has ended. */
+    synchronized Grant current(long now) {
+        return latest.kind == Status.LeaseKind.NONE || covered.isLeased(now) ? latest : Grant.NONE;
     }
 
     /** Returns the node that has granted the lease, or null without one. */
@@ -78,7 +124,23 @@ final class Lease {
         }
     }
 
+    static String name(String host) {
+        String plain = host.replaceAll("[^A-Za-z0-9._-]", "_");
+        return plain.substring(0, Math.min(plain.length(), 48)) + "-" + ProcessHandle.current().pid() + "-"
+                + HexFormat.of().toHexDigits((short) ThreadLocalRandom.current().nextInt());
+    }
+
+    /** InetAddress would ask DNS, which can block for seconds. */
+    private static String host() {
+        try {
+            return String.join("", Files.readAllLines(Path.of("/proc/sys/kernel/hostname")));
+        } catch (IOException | SecurityException notLinux) {
+            return System.getenv().getOrDefault("COMPUTERNAME", System.getenv().getOrDefault("HOSTNAME", "unknown"));
+        }
+    }
+
     private String retire() {
+        latest = Grant.NONE;
         if (covered != null) {
             covered.leasedUntil = Clock.NEVER;
             covered = null;

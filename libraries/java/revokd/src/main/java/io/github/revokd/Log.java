@@ -6,7 +6,9 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** Warnings for the developer. */
 final class Log {
-    private static final System.Logger LOGGER = System.getLogger("revokd");
+    static final System.Logger LOGGER = System.getLogger("revokd");
+    static final long INTERVAL = 60_000; // milliseconds between two lines about one topic
+
     private static final int MAX_TOPICS = 100;
 
     private final Map<String, Long> warned = new ConcurrentHashMap<>();
@@ -14,7 +16,7 @@ final class Log {
     /** Logs a message, but only once a minute for a topic. */
     void warn(String topic, String message) {
         long now = Clock.steady();
-        if (now - warned.getOrDefault(topic, Clock.NEVER) > 60_000) {
+        if (now - warned.getOrDefault(topic, Clock.NEVER) > INTERVAL) {
             if (warned.size() > MAX_TOPICS) {
                 warned.clear();
             }

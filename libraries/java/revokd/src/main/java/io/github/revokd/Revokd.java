@@ -347,9 +347,11 @@ public final class Revokd implements AutoCloseable {
         Memory memory = state.memory;
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
+        Lease.Grant grant = state.lease.current(core.settings.clock().now());
         return new Status(hits, state.calls.sum(), memory.count(), memory.size, age,
                 Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
-                state.pending.count, core.writes.lost.sum());
+                state.pending.count, core.writes.lost.sum(), state.lease.name, grant.kind(),
+                Optional.of(grant.limit()).filter(limit -> !limit.isEmpty()));
     }
 
     /**
@@ -528,7 +530,7 @@ public final class Revokd implements AutoCloseable {
 
         /**
          * Sets whether a thread listens for changes, and holds the lease. Without it every check asks, unless
-         * {@link #maxLag} is set. Turn it off in a process that is frozen between requests, or writes wait for it.
+         * {@link #maxLag} is set. On AWS Lambda the thread takes no lease.
          */
         public Builder follow(boolean listen) {
             follow = listen;

@@ -176,6 +176,13 @@ class EvidenceTest {
     }
 
     @ParameterizedTest
+    @CsvSource({"800, 2700, false", "0, 2700, false", "800, 2299, true", "0, 2299, true", "0, 0, false"})
+    void aLimitedLeaseWanesOnlyWithThatOfItsNode(long lease, long quorum, boolean wanes) {
+        assertFalse(poll(true, 1000, 3500));
+        assertEquals(wanes, poll(true, 200, lease, Map.of("limit", "late", "quorum_ms", quorum)));
+    }
+
+    @ParameterizedTest
     @CsvSource({
         "nothing, true", "shorter lease, true", "new token, true",
         "renewal, false", "stall, false", "quorum, false", "behind, false"})
@@ -213,8 +220,12 @@ class EvidenceTest {
 
     /** Lets the first node grant a lease, and reports whether that begins to wane. */
     private boolean poll(boolean cluster, long took, long lease) {
+        return poll(cluster, took, lease, Map.of());
+    }
+
+    private boolean poll(boolean cluster, long took, long lease, Map<String, ?> body) {
         long sent = state.settings.clock().now();
-        Answer answer = new Answer("r", 0, new int[0], 30_000, false, cluster, true, 0, 0, lease, List.of(), Map.of());
+        Answer answer = new Answer("r", 0, new int[0], 30_000, false, cluster, true, 0, 0, lease, List.of(), body);
         Evidence.Attempt attempt = evidence.begin(first, took);
         waitFor(took, attempt);
         attempt.answered(answer);

@@ -26,6 +26,7 @@ final class FakeNode implements AutoCloseable {
     final List<String> released = new CopyOnWriteArrayList<>();
     final Map<String, Object> says = new ConcurrentHashMap<>(); // members that replace those of an answer
     volatile Object waitMillis; // of the latest poll
+    volatile String name; // of the latest poll
     volatile String verdict = "active";
     volatile CompletableFuture<Void> pollGate = CompletableFuture.completedFuture(null);
     volatile int fresh = 30_000;
@@ -70,6 +71,7 @@ final class FakeNode implements AutoCloseable {
         String lease = call.getRequestHeaders().getFirst("Revokd-Lease");
         if (lease != null) {
             waitMillis = request.get("wait_ms");
+            name = call.getRequestHeaders().getFirst("Revokd-Name");
             polls.add(lease);
             pollGate.join();
             Clock.sleep(10); // A real node holds a poll too, or its follower would spin.

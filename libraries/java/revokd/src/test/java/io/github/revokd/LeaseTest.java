@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.logging.Logger;
@@ -25,6 +26,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** The rules of leases. A verdict that changes without a slot shows whether a check has asked. */
@@ -45,6 +47,16 @@ class LeaseTest {
             while (revokd.status().hits() == 0) {
                 revokd.allow(TOKEN);
             }
+        }
+    }
+
+    /** Polls twice, which would get it a lease, and prints its status. */
+    static final class Polls {
+        public static void main(String[] args) {
+            Revokd revokd = Revokd.builder().url(args[0]).timeout(Duration.ofSeconds(60)).build();
+            revokd.own.follower.round();
+            revokd.own.follower.round();
+            System.out.print(revokd.status().lease() + " " + revokd.status().limit().orElse(""));
         }
     }
 
@@ -138,6 +150,28 @@ class LeaseTest {
         first.says.put("lease_ms", 0);
         poll(revokd);
         assertNull(revokd.own.state.lease.granter());
+    }
+
+    @ParameterizedTest
+    @CsvSource({"'', 2500, 1000", "expired, 1300, 200", "expired, 2500, 600", "sidecar, 750, 100", "late, 0, 250"})
+    void aPollWaitsForAThirdOfAShortLeaseSoThatItIsOverdueInTime(String limit, int lease, long wait) {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.putAll(Map.of("limit", limit, "lease_ms", lease));
+        first.onSync = () -> time.addAndGet(700); // which lease_ms includes
+        revokd.own.follower.round();
+        revokd.own.follower.round();
+        assertEquals(wait, first.waitMillis);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"late", ""})
+    void aPollThatIsHeldWithoutAGrantIsFollowedAtOnce(String limit) {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.putAll(Map.of("limit", limit, "lease_ms", 0));
+        first.onSync = () -> Clock.sleep(250);
+        assertTrue(revokd.own.follower.round());
     }
 
     @Test
@@ -241,16 +275,79 @@ class LeaseTest {
 
     @Test
     void aJvmThatEndsReleasesItsLease() throws IOException, InterruptedException {
-        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-        String path = origin(Revokd.class) + File.pathSeparator + origin(Exits.class);
-        Process process = new ProcessBuilder(java, "-cp", path, Exits.class.getName(), FaultsTest.url(first)).start();
-        try {
-            assertTrue(process.waitFor(60, TimeUnit.SECONDS));
-            assertEquals(0, process.exitValue(), new String(process.getErrorStream().readAllBytes(), UTF_8));
-        } finally {
-            process.destroyForcibly();
-        }
+        run(Exits.class, Map.of());
         assertEquals(Set.of(first.polls.get(0)), Set.copyOf(first.released));
+    }
+
+    @Test
+    void aLambdaFunctionAsksForNoLease() throws IOException, InterruptedException {
+        assertEquals("NONE frozen", run(Polls.class, Map.of("AWS_LAMBDA_FUNCTION_NAME", "login")));
+        assertEquals(List.of(), first.polls);
+    }
+
+    @Test
+    void theNameOutlastsTheIdOfALease() {
+        Revokd revokd = build(settings(first).follow(false));
+        String name = revokd.status().name();
+        for (int i = 0; i < 2; i++) {
+            poll(revokd);
+            assertEquals(name, first.name);
+            revokd.own.state.lease.release();
+        }
+        assertTrue(name.matches("[\\w.-]{1,48}-" + ProcessHandle.current().pid() + "-[0-9a-f]{4}"), name);
+    }
+
+    @Test
+    void aNameFitsIntoAHeader() {
+        String name = Lease.name("a.B-1 \u00e4\r\n" + "x".repeat(60));
+        assertTrue(name.startsWith("a.B-1____" + "x".repeat(39) + "-"), name);
+    }
+
+    @Test
+    void theStatusShowsTheLeaseAndItsLimit() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        assertEquals("NONE", lease(revokd));
+        assertEquals("FULL", lease(grant(revokd, 2500, "")));
+        assertEquals("SHORT expired", lease(grant(revokd, 600, "expired")));
+        assertEquals("SHORT expired", lease(grant(revokd, 0, "")));
+        time.set(2500);
+        assertEquals("NONE", lease(revokd));
+        assertEquals("NONE a-later-word", lease(grant(revokd, 0, "a-later-word")));
+        assertEquals("FULL", lease(grant(revokd, 2500, "")));
+        revokd.close();
+        assertEquals("NONE", lease(revokd));
+    }
+
+    @Test
+    void theLogHasLastingChangesOfTheLeaseButNoFlapping() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        String name = revokd.status().name();
+        List<String> lines = new CopyOnWriteArrayList<>();
+        Logger logger = Logger.getLogger("revokd");
+        logger.setFilter(line -> !line.getMessage().startsWith(name)
+                || !lines.add(line.getLevel() + line.getMessage().substring(name.length()).split(",")[0]));
+        try {
+            grant(revokd, 0, "new");
+            grant(revokd, 2500, "");
+            for (int i = 0; i < 5; i++) {
+                grant(revokd, 600, "late");
+                grant(revokd, 0, "late");
+                grant(revokd, 2500, "");
+            }
+            until(() -> lines.size() >= 2);
+            for (int i = 0; i < 2; i++) {
+                time.addAndGet(60_000);
+                grant(revokd, 2500, "");
+            }
+            until(() -> lines.size() >= 3);
+        } finally {
+            logger.setFilter(null);
+        }
+        assertEquals(
+                List.of("INFO has a full lease again", "INFO has a short lease (late)", "WARNING gets no lease (late)"),
+                lines.stream().sorted().toList());
     }
 
     @Test
@@ -508,6 +605,33 @@ class LeaseTest {
         revokd.allow(TOKEN);
         awaitLease(revokd, nodes[0]);
         return revokd;
+    }
+
+    /** Lets the first node answer one poll in this way. */
+    private Revokd grant(Revokd revokd, int millis, String limit) {
+        first.says.putAll(Map.of("lease_ms", millis, "limit", limit));
+        poll(revokd);
+        return revokd;
+    }
+
+    private static String lease(Revokd revokd) {
+        return revokd.status().lease() + revokd.status().limit().map(limit -> " " + limit).orElse("");
+    }
+
+    /** Runs a program in a JVM of its own beside the first node, and returns its output. */
+    private String run(Class<?> program, Map<String, String> variables) throws IOException, InterruptedException {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        String path = origin(Revokd.class) + File.pathSeparator + origin(program);
+        ProcessBuilder builder = new ProcessBuilder(java, "-cp", path, program.getName(), FaultsTest.url(first));
+        builder.environment().putAll(variables);
+        Process process = builder.start();
+        try {
+            assertTrue(process.waitFor(60, TimeUnit.SECONDS));
+            assertEquals(0, process.exitValue(), new String(process.getErrorStream().readAllBytes(), UTF_8));
+            return new String(process.getInputStream().readAllBytes(), UTF_8);
+        } finally {
+            process.destroyForcibly();
+        }
     }
 
     private static Path origin(Class<?> type) {

@@ -2,9 +2,13 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
+import io.github.revokd.Status;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import java.time.Duration;
+import java.util.Locale;
+import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.health.contributor.Health;
@@ -32,6 +36,15 @@ class Monitoring {
         }
     }
 
+    /** A short lease or none makes no check wrong, so it is only a detail. */
+    private static Map<String, String> lease(Revokd revokd) {
+        Status status = revokd.status();
+        Map<String, String> details =
+                new TreeMap<>(Map.of("name", status.name(), "lease", status.lease().name().toLowerCase(Locale.ROOT)));
+        status.limit().ifPresent(limit -> details.put("limit", limit));
+        return details;
+    }
+
     /** Is ConditionalOnEnabledHealthIndicator, whose package differs between Spring Boot 3 and 4. */
     static class HealthEnabled implements Condition {
         @Override
@@ -50,7 +63,8 @@ class Monitoring {
         @ConditionalOnMissingBean(name = INDICATOR)
         HealthIndicator revokdHealthIndicator(Revokd revokd) {
             return () -> failure(revokd)
-                    .map(why -> Health.down().withDetail("error", why)).orElseGet(Health::up).build();
+                    .map(why -> Health.down().withDetail("error", why)).orElseGet(Health::up)
+                    .withDetails(lease(revokd)).build();
         }
     }
 
@@ -63,7 +77,7 @@ class Monitoring {
         org.springframework.boot.actuate.health.HealthIndicator revokdHealthIndicator(Revokd revokd) {
             return () -> failure(revokd)
                     .map(why -> org.springframework.boot.actuate.health.Health.down().withDetail("error", why))
-                    .orElseGet(org.springframework.boot.actuate.health.Health::up).build();
+                    .orElseGet(org.springframework.boot.actuate.health.Health::up).withDetails(lease(revokd)).build();
         }
     }
 

@@ -70,8 +70,8 @@ final class Lease {
         } else if (answer.recall()) {
             release();
         } else if (memory != null && (answer.lease() > 0 || !answer.limit().isEmpty())) {
+            granter = node;
             if (answer.lease() > 0) {
-                granter = node;
                 covered = memory;
                 memory.leasedUntil = Math.max(memory.leasedUntil, sent + answer.lease());
             }
@@ -97,9 +97,9 @@ final class Lease {
         return latest.kind == Status.LeaseKind.NONE || covered.isLeased(now) ? latest : Grant.NONE;
     }
 
-    /** Returns the node that has granted the lease, or null without one. */
+    /** Returns the node that has granted or withheld the lease, or else null. */
     synchronized Nodes.Node granter() {
-        return covered == null ? null : granter;
+        return latest == Grant.NONE ? null : granter;
     }
 
     /** Stops using the lease, and tells its granter in the background. */

@@ -426,6 +426,15 @@ class LeaseTest {
     }
 
     @Test
+    void aWithheldLeaseIsEarnedBackAtOneNodeBehindABalancer() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        grant(revokd, 0, "late");
+        first.says.put("run", "other");
+        assertTrue(revokd.own.follower.round(), "the next poll follows at once");
+    }
+
+    @Test
     void aCheckWithoutQuorumAsksTheOtherAddresses() {
         Revokd revokd = build(settings(first, second).follow(false));
         first.says.put("no_quorum", true);

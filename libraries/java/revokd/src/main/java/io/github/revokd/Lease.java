@@ -69,7 +69,7 @@ final class Lease {
             }
         } else if (answer.recall()) {
             release();
-        } else if (memory != null && (answer.lease() > 0 || !answer.limit().isEmpty())) {
+        } else if (memory != null && (answer.lease() > 0 || answer.withholdsLease())) {
             granter = node;
             if (answer.lease() > 0) {
                 covered = memory;

@@ -157,7 +157,7 @@ class LeaseTest {
     void aPollWaitsForAThirdOfAShortLeaseSoThatItIsOverdueInTime(String limit, int lease, long wait) {
         Revokd revokd = build(settings(first).follow(false));
         revokd.allow(TOKEN);
-        first.says.putAll(Map.of("limit", limit, "lease_ms", lease));
+        first.says.putAll(Map.of("limit", limit, "lease_ms", lease, "quorum_ms", 2500));
         first.onSync = () -> time.addAndGet(700); // which lease_ms includes
         revokd.own.follower.round();
         revokd.own.follower.round();
@@ -317,6 +317,16 @@ class LeaseTest {
         assertEquals("FULL", lease(grant(revokd, 2500, "")));
         revokd.close();
         assertEquals("NONE", lease(revokd));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"expired, NONE", "late, NONE", "sidecar, NONE sidecar"})
+    void aNodeWithoutALeaseOfItsOwnWithholdsNone(String limit, String status) {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.putAll(Map.of("lease_ms", 0, "limit", limit));
+        poll(revokd);
+        assertEquals(status, lease(revokd));
     }
 
     @Test
@@ -618,7 +628,7 @@ class LeaseTest {
 
     /** Lets the first node answer one poll in this way. */
     private Revokd grant(Revokd revokd, int millis, String limit) {
-        first.says.putAll(Map.of("lease_ms", millis, "limit", limit));
+        first.says.putAll(Map.of("lease_ms", millis, "limit", limit, "quorum_ms", 2500));
         poll(revokd);
         return revokd;
     }

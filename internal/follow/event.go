@@ -8,6 +8,8 @@ type Now struct {
 	Staleness time.Duration // of the replica, with respect to a quorum
 	Unproven  time.Duration // since the replica was last known to reach a quorum; 0 if it needs no lease
 	Unleveled time.Duration // since it last had all that the node of the session had
+	Unread    time.Duration // for which a fresh read has been taking longer than usual
+	Term      Term          // of its lease
 	Addrs     []string      // of the nodes; at least one from [Start] on
 	Voters    []string      // the names in the voter list that the replica follows
 	Peer      Peer          // the node of the session
@@ -17,6 +19,12 @@ type Now struct {
 	Covered      bool // it is loading, and its remote fallback answers the checks
 	Balanced     bool // the only address may be that of a load balancer
 	NodeStarting bool // the node is in this process, and still reads its journal
+}
+
+// Term describes a lease that is short or withheld. The zero Term is a full lease.
+type Term struct {
+	Limited            bool
+	Length, RenewEvery time.Duration // Length is 0 if it is withheld
 }
 
 // Peer is what the node of a session has said in it.

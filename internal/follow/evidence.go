@@ -27,7 +27,8 @@ func (l *Link) Unanswered() bool {
 		return true
 	}
 	stalled := l.now.Mono < l.pace.starvedUntil
-	return !stalled && (l.hasSearched(minSearchTime) || l.crowdHasWaited()) && !l.mayReachQuorum()
+	tooSoon := l.now.Term.Limited && l.now.Unproven < fullLease // writes return already, as they would not otherwise
+	return !stalled && !tooSoon && (l.hasSearched(minSearchTime) || l.crowdHasWaited()) && !l.mayReachQuorum()
 }
 
 // CatchingUp reports whether the replica hears from its node, and lacks too many records to get a lease soon.
@@ -42,7 +43,7 @@ func (l *Link) hasSearched(least time.Duration) bool {
 // crowdHasWaited is the exception for a large crowd, whose patience outlasts its leases. It takes the silence of its
 // own node for that of all.
 func (l *Link) crowdHasWaited() bool {
-	return l.crowd >= largeCrowd && l.renewal.waited >= minPatience+minSearchTime
+	return l.crowd >= largeCrowd && min(l.renewal.waited, l.renewal.unproven) >= minPatience+minSearchTime
 }
 
 // mayReachQuorum reports whether something speaks against an outage right now.
@@ -95,7 +96,8 @@ func (l *Link) hasNewBytes(e Tick) bool {
 
 // dropEvidence begins the wait for the renewal anew.
 func (l *Link) dropEvidence() {
-	l.renewal.waited, l.renewal.searched, l.renewal.backlog = 0, 0, 0
+	r := &l.renewal
+	r.waited, r.unproven, r.searched, r.backlog = 0, 0, 0, 0
 	if l.now.Unproven > 0 {
 		clear(l.outage.refused)
 	}

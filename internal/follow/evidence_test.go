@@ -40,10 +40,11 @@ func (s *script) download(d time.Duration) {
 
 // The invariant of the leases: while one node is healthy, no fault of the others or of the process is an outage.
 func TestNoEvidenceBesideHealthyNode(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(240) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHost(t, 1+int(seed%5), seed)
 			h.leases, h.clients = true, h.rand.IntN(256)
+			h.now.Term = terms[int(seed)%len(terms)]
 			healthy := h.nodes[h.rand.IntN(len(h.nodes))]
 			healthy.rtt += h.upTo(300 * ms)
 			h.step(Start{})
@@ -57,7 +58,8 @@ func TestNoEvidenceBesideHealthyNode(t *testing.T) {
 					h.disturb(n)
 				}
 				for end := h.now.Mono + h.upTo(10*sec); h.now.Mono < end; h.advance() {
-					h.must(!h.CutOff() && (h.staleness() < leaseTime || !h.Unanswered()), "no evidence of an outage")
+					leased := !h.now.Term.Limited && h.staleness() < leaseTime
+					h.must(!h.CutOff() && (leased || !h.Unanswered()), "no evidence of an outage")
 				}
 			}
 		})

@@ -1,6 +1,7 @@
 package follow_test
 
 import (
+	"cmp"
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
@@ -17,7 +18,7 @@ const (
 	ms, sec = time.Millisecond, time.Second
 
 	probeEvery, maxStaleness, maxBackoff = sec, 30 * sec, 5 * sec // the defaults of the client
-	tickEvery, dialTimeout               = 100 * ms, 3 * sec
+	tickEvery, hurriedTick, dialTimeout  = 100 * ms, 20 * ms, 3 * sec
 )
 
 type fault int
@@ -62,6 +63,7 @@ type host struct {
 	resolving       bool
 
 	freshAt, askAt, tickedAt time.Duration
+	leveledAt                time.Duration // when the last probe that has been answered was sent
 	stalledUntil             time.Duration // the process of the replica does not run
 	staleLimit               time.Duration
 
@@ -123,6 +125,8 @@ func (h *host) staleness() time.Duration {
 	return h.now.Mono - h.freshAt
 }
 
+func (h *host) probeEvery() time.Duration { return cmp.Or(h.now.Term.RenewEvery, probeEvery) }
+
 func (h *host) fresh() bool { return h.staleness() <= 2*probeEvery }
 
 func (h *host) logf(format string, args ...any) {
@@ -141,6 +145,10 @@ func (h *host) step(e Event) {
 	h.now.Staleness = h.staleness()
 	if h.leases && !h.now.Loading {
 		h.now.Unproven = h.now.Staleness
+	}
+	if h.now.Term.Limited { // without a lease, checks make reads all the time, which need a node with a quorum
+		h.now.Unleveled = h.now.Mono - h.leveledAt
+		h.now.Unread = max(0, h.now.Staleness-h.probeEvery()-2*h.now.Peer.RTT)
 	}
 	h.now.Balanced = len(h.now.Addrs) == 1 && len(h.now.Voters) > 1 && !h.now.Loading
 	for _, a := range h.Step(h.now, e) {
@@ -224,7 +232,7 @@ func (h *host) playSession() {
 	case h.asking != nil:
 		if failure, ends := h.outcome(h.asking); ends && failure == 0 {
 			sent := h.asking.sent
-			h.asking, h.askAt, h.now.Loading = nil, sent+probeEvery, false
+			h.asking, h.askAt, h.leveledAt, h.now.Loading = nil, sent+h.probeEvery(), sent, false
 			h.now.Peer = Peer{Name: n.name, RTT: mono - sent, Timed: true, Lag: Never, Outdated: n.outdated}
 			h.now.Peer.Clients = h.clients
 			if !n.outdated && n.lag != Never {
@@ -251,9 +259,13 @@ func (h *host) advance() {
 		return
 	}
 
-	if waited := h.now.Mono - h.tickedAt; waited >= tickEvery || h.now.Mono >= h.Deadline() {
+	pause := tickEvery
+	if h.now.Term.Limited && h.Searching() {
+		pause = hurriedTick
+	}
+	if waited := h.now.Mono - h.tickedAt; waited >= pause || h.now.Mono >= h.Deadline() {
 		h.tickedAt = h.now.Mono
-		h.step(Tick{Waited: min(waited, tickEvery), Woken: waited > tickEvery+sec})
+		h.step(Tick{Waited: min(waited, pause), Woken: waited > pause+sec})
 		h.must(h.Deadline() > h.now.Mono, "a deadline in the future after a Tick")
 	}
 	if h.resolving {

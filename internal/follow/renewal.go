@@ -7,8 +7,13 @@ import (
 
 // A replica's lease outlasts the probe that should renew it by little more than a second, and its checks then wait. So
 // the link searches for another node long before the replica is stale. What it finds is the evidence of evidence.go.
+//
+// With a short lease or none, checks wait sooner. So the link then hurries: it begins the same search as soon as its
+// node owes it an answer. That finds a node earlier, but no evidence, which is counted as with a full lease.
 
 const (
+	// fullLease is the longest lease.
+	fullLease = 2500 * time.Millisecond
 	// renewalSlack is how much older than ProbeEvery a healthy replica's last contact with a quorum may be, apart from
 	// round trips. It is the interval at which nodes renew their own leases.
 	renewalSlack = 250 * time.Millisecond
@@ -38,10 +43,13 @@ type renewal struct {
 	waited   time.Duration // for the node of the session
 	patience time.Duration // how long that may be before the search begins
 	searched time.Duration // in vain
-	backlog  time.Duration // for which records have been arriving in place of the renewal
+	// With a full lease, the link would have waited for unproven, and would search from fullPatience on.
+	unproven, fullPatience time.Duration
+	backlog                time.Duration // for which records have been arriving in place of the renewal
 
 	asking   []string      // the addresses of the running probes
 	hasAsked bool          // they, or earlier ones, have opened connections
+	hurried  bool          // they have been sent before fullPatience
 	askAt    time.Duration // the earliest time of the next probes
 	found    string        // a node with a quorum
 	foundIn  time.Duration // how long that node has taken to answer
@@ -62,8 +70,25 @@ func (l *Link) usualAge() time.Duration { return l.cfg.ProbeEvery + renewalSlack
 // roundTrip returns the last one that was measured, unless that was rather a pause.
 func (l *Link) roundTrip() time.Duration { return min(l.pace.rtt, maxRoundTrip) }
 
-// isOverdue reports whether the replica should have heard from a quorum by now.
-func (l *Link) isOverdue() bool { return l.now.Unproven > l.usualAge() }
+// isUnproven reports whether the replica should have heard from a quorum by now.
+func (l *Link) isUnproven() bool { return l.now.Unproven > l.usualAge() }
+
+// owedFor returns for how long the node has owed the renewal of a short lease, or the read that replaces a lease.
+func (l *Link) owedFor() time.Duration {
+	switch t := l.now.Term; {
+	case !t.Limited, l.now.Unproven == 0:
+		return 0
+	case t.Length == 0:
+		return l.now.Unread
+	default:
+		return max(0, l.now.Unleveled-t.RenewEvery-2*l.roundTrip())
+	}
+}
+
+func (l *Link) isOverdue() bool { return l.isUnproven() || l.owedFor() > 0 }
+
+// hurries reports whether the link would not search yet with a full lease.
+func (l *Link) hurries() bool { return l.renewal.unproven < l.renewal.fullPatience }
 
 // noteRenewal ends the search if the renewal has come.
 func (l *Link) noteRenewal() {
@@ -86,33 +111,51 @@ func (l *Link) tickRenewal(e Tick) {
 	l.reviewEvidence(e)
 	if !r.overdue {
 		if l.isOverdue() {
-			l.beginWait()
+			l.beginWait(e)
 		}
 		return
 	}
 
 	r.waited += e.Waited
+	if l.now.Unproven-e.Waited > l.usualAge() || !l.now.Term.Limited {
+		r.unproven += e.Waited
+	}
+	if r.hurried && !l.hurries() { // ask anew, because a short loss of packets can hold a dial up for seconds
+		l.cancelAsking()
+		r.askAt = 0
+	}
 	if l.isDownloading() || l.answerIsQueued() {
 		r.backlog += e.Waited
 	}
 	switch l.searchState() {
 	case patient, catchingUp:
 	case sparing, givenUp:
-		r.searched += e.Waited
+		l.countSearch(e)
 	case redialing:
-		r.searched += e.Waited
+		l.countSearch(e)
 		l.redialBalancer()
 	case asking:
-		r.searched += e.Waited
+		l.countSearch(e)
 		l.askOthers()
 	case moving:
 		l.moveToFound()
 	}
 }
 
+// countSearch adds to the evidence.
+func (l *Link) countSearch(e Tick) {
+	if !l.hurries() {
+		l.renewal.searched += e.Waited
+	}
+}
+
 // beginWait notes that a renewal has become overdue.
-func (l *Link) beginWait() {
-	l.renewal = renewal{overdue: true, patience: l.patience()}
+func (l *Link) beginWait(e Tick) {
+	full := l.patience()
+	l.renewal = renewal{overdue: true, patience: l.scaled(full), fullPatience: full}
+	if l.now.Mono >= l.pace.starvedUntil { // otherwise the question may have only just been sent
+		l.renewal.waited = min(l.owedFor(), e.Waited)
+	}
 	if l.now.Mono >= l.quickUntil {
 		l.quickLeft, l.quickUntil = quickRedials, l.now.Mono+quickRedialsEvery
 	}
@@ -135,6 +178,8 @@ func (l *Link) searchState() searchState {
 	switch r := &l.renewal; {
 	case r.waited < r.patience:
 		return patient
+	case l.hurries() && l.session.Open() && l.sessionSilence() < minPatience: // it is only slow
+		return patient
 	case l.CutOff():
 		return givenUp
 	case r.found != "" && l.sessionIsNew():
@@ -145,10 +190,16 @@ func (l *Link) searchState() searchState {
 		return catchingUp
 	case l.mayBeOverloaded():
 		return sparing
-	case l.now.Balanced && l.session.Active():
+	case l.now.Balanced && l.session.Active(), l.onlySessionIsDead():
 		return redialing
 	}
 	return asking
+}
+
+// onlySessionIsDead reports whether the only node has given the session up, while this process stood still. Its word
+// of that may have been lost, and the silence then says nothing about the node.
+func (l *Link) onlySessionIsDead() bool {
+	return len(l.now.Addrs) == 1 && l.session.Open() && l.sessionSilence() > IdleTimeout
 }
 
 // patience returns how long the link waits for an overdue renewal before it searches.
@@ -158,6 +209,14 @@ func (l *Link) patience() time.Duration {
 		spread = min(spread, leasePatience-minPatience)
 	}
 	return min(minPatience+l.cfg.Jitter(spread), maxPatience)
+}
+
+// scaled returns the patience for the term: a small crowd spreads its searches over the same share of any lease.
+func (l *Link) scaled(patience time.Duration) time.Duration {
+	if length := l.now.Term.Length; length > 0 && l.crowd < largeCrowd {
+		return minPatience + (patience-minPatience)*length/fullLease
+	}
+	return patience
 }
 
 // sessionIsNew reports whether the session has yet to have the time for its handshakes.
@@ -204,7 +263,7 @@ func (l *Link) askOthers() {
 	for _, addr := range l.now.Addrs {
 		hasSession := l.session.Active() && addr == l.session.Addr
 		if !hasSession && !slices.Contains(r.asking, addr) {
-			r.asking, r.hasAsked = append(r.asking, addr), true
+			r.asking, r.hasAsked, r.hurried = append(r.asking, addr), true, l.hurries()
 			l.do(Probe{Addr: addr, Renewal: true})
 		}
 	}
@@ -234,12 +293,18 @@ func (l *Link) asked(e Probed) {
 	}
 }
 
-// endSearch ends the probes.
+// endSearch ends the probes, and forgets what they have found.
 func (l *Link) endSearch() {
+	r := &l.renewal
+	l.cancelAsking()
+	l.health.hasConns = l.health.hasConns || r.hasAsked
+	r.hasAsked, r.found = false, ""
+}
+
+func (l *Link) cancelAsking() {
 	r := &l.renewal
 	if len(r.asking) > 0 {
 		l.do(CancelProbes{Renewal: true})
 	}
-	l.health.hasConns = l.health.hasConns || r.hasAsked
-	r.asking, r.hasAsked, r.found = nil, false, ""
+	r.asking, r.hurried = nil, false
 }

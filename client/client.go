@@ -110,8 +110,8 @@ func (c *Client) Ready(ctx context.Context) error { return c.r.Ready(ctx) }
 // way, because services close while requests run. After Close a check answers Unknown.
 //
 // Close first waits up to 15 s for the password changes that have begun, and as long for logouts, revocations and
-// blocks. It then returns the client's lease. If a process exits without that, all writes of the next 2.6 s wait for
-// it.
+// blocks. It then releases the client's lease. If a process exits without that, all writes wait for it for up to
+// 2.6 s, and other processes with its credential get short leases.
 func (c *Client) Close() error {
 	if !c.detached.drainChanges() {
 		const message = "the client closes during a password change, so a login with the old password may be valid"

@@ -101,9 +101,9 @@ type Config struct {
 	MinBackoff, MaxBackoff time.Duration
 
 	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
-	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so are
-	// an ignored REVOKD_URL, a write that may miss tokens or fails after its caller has left, a callback that panics,
-	// and advice about a missing setting or nil claims.
+	// Unknown, when they recover, and when the lease becomes short or full. Without Slog and Logger only the first is
+	// logged, to [slog.Default], and so are a withheld lease, an ignored REVOKD_URL, a write that may miss tokens or
+	// fails after its caller has left, a callback that panics, and advice about a missing setting or nil claims.
 	Slog *slog.Logger
 	// Logger is Slog for services that use hclog. Set at most one of them.
 	Logger hclog.Logger
@@ -193,6 +193,7 @@ func (c *Config) replica() replica.Config {
 		Advice: c.adviceLog, Name: c.Name, Mode: replica.Mode(c.Mode), Store: c.Store, UserClaim: c.UserClaim,
 		Freshness: view.Level(c.Freshness), MaxStaleness: c.MaxStaleness, ProbeEvery: c.ProbeEvery,
 		AskTimeout: c.AskTimeout, StartAlone: c.OnUnknown != Deny(), FailOpen: c.OnUnknown.allow, Hooks: hooks,
+		Frozen: os.Getenv("AWS_LAMBDA_FUNCTION_NAME") != "",
 	}
 }
 

@@ -113,7 +113,8 @@
 //     first sync.
 //   - Without a lease, as after a pause, a check asks the nodes, for at most 5 s or half of the time that its context
 //     has left. It then answers from memory only with evidence of an outage, and is otherwise Unknown, which no
-//     [Policy] accepts. A running client has that evidence when its lease ends, and one that has just woken after 2 s.
+//     [Policy] accepts. A running client has that evidence after 2.5 s, when a full lease ends, and one that has just
+//     woken after 2 s. [Status] says whether the lease is full, short or withheld, and why.
 //   - Even in an outage, the client stops answering Active for tokens that a majority of the voters has revoked, within
 //     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one that loses
 //     all nodes during its first sync. [Config.OnUnknown] says what Unknown means for a request. The default is to

@@ -4,6 +4,7 @@ import "time"
 
 // Status describes a replica.
 type Status struct {
+	Name      string // in the lists that nodes show: see [Config.Name]
 	Ready     bool   // the first sync has ended, and in Filter mode the filter has arrived
 	Node      string // address of the node in use; empty if there is none
 	Since     time.Time
@@ -18,6 +19,17 @@ type Status struct {
 	Behind    uint64        // records that the node has and this replica still lacks
 	LastError error         // why the last session ended or failed to begin
 	Filter    *FilterStatus // nil in Full mode
+
+	// Lease is "full", "short" or "none". Without one, each check asks the nodes.
+	Lease string
+	// LeaseLimit says why the lease is short or withheld, and is otherwise empty:
+	//
+	//	expired  a lease of the same credential has recently run out
+	//	late     this process keeps answering late
+	//	new      it has just started, and others with its credential have ended at that age
+	//	crowded  the node has too many holders
+	//	frozen   it runs on AWS Lambda, and takes none
+	LeaseLimit string
 }
 
 // FilterStatus has the counters of Filter mode.
@@ -42,7 +54,8 @@ func (c *Client) Status() Status {
 	status := Status{
 		Ready: s.Ready, Node: s.Node, Since: s.Since, Sessions: s.Sessions, Records: s.Records, Bytes: s.Bytes,
 		BytesIn: s.BytesIn, QuorumAge: s.QuorumAge, AllAge: s.AllAge, RTT: s.RTT, Behind: s.Behind,
-		LastError: s.LastError, Filter: (*FilterStatus)(s.Filter),
+		LastError: s.LastError, Filter: (*FilterStatus)(s.Filter), Name: s.Name, Lease: s.Lease,
+		LeaseLimit: s.LeaseLimit,
 	}
 	for _, v := range s.Voters {
 		status.Voters = append(status.Voters, VoterStatus(v))

@@ -208,7 +208,7 @@ func (m *mirror) build(ctx context.Context, identity *revokdv1.IdentityResponse)
 func (m *mirror) coreConfig(ringID revocation.KeyID, slack time.Duration) replication.Config {
 	return replication.Config{
 		Name: m.cfg.Name, Boot: rand.Uint64(), KeyID: uint64(ringID), Client: true, Random: rand.Uint64,
-		ProbeEvery: m.cfg.ProbeEvery, NoLease: m.cfg.Freshness == view.Any,
+		ProbeEvery: m.cfg.ProbeEvery, NoLease: m.cfg.Freshness == view.Any, Frozen: m.cfg.Frozen,
 		Feed: func() uint64 { return m.store.Table.Changes().Position() },
 		Deadline: func(rec *replication.Record) uint32 {
 			until := view.RetainUntil(rec)

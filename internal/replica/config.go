@@ -41,6 +41,7 @@ type Config struct {
 
 	StartAlone bool // Open succeeds without a node
 	FailOpen   bool // the application accepts tokens while the replica is empty
+	Frozen     bool // the host freezes the process between requests, so that every write would wait out its lease
 	Hooks      Hooks
 }
 

@@ -27,7 +27,7 @@
 //	write.go                  calls to the nodes, and the wait until a write has arrived here
 //	watch.go, report.go       callbacks on revocations; statistics of tokens for the nodes
 //	table.go, host.go         what a sidecar needs; what a verifier with a cache needs
-//	status.go                 Status and the log
+//	status*.go                Status and the log
 //
 // # Goroutines
 //

@@ -5,12 +5,17 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/follow"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// heldFor is how long a node's word counts that writes are waiting for a lease. It repeats that with its answers.
-const heldFor = 1200 * time.Millisecond
+const (
+	// heldFor is how long a node's word counts that writes are waiting for a lease. It repeats that with its answers.
+	heldFor = 1200 * time.Millisecond
+	// maxReadGrowth limits how much one slow read adds to the usual time of a read, because it may have met a pause.
+	maxReadGrowth = 50 * time.Millisecond
+)
 
 // reachOf returns the reach in s. What a process has found before it stood still does not count, even before the next
 // tick.
@@ -105,6 +110,34 @@ func (m *mirror) unprovenLocked() time.Duration {
 		return view.Oldest
 	}
 	return m.elapsed.Mono() - provedAt
+}
+
+// termLocked returns the term of the lease, for the link.
+func (m *mirror) termLocked() follow.Term {
+	t := m.core.Term()
+	if t.Limit == replication.Unlimited {
+		return follow.Term{}
+	}
+	return follow.Term{Limited: true, Length: t.Length, RenewEvery: t.RenewAfter(m.cfg.ProbeEvery)}
+}
+
+// timeReadsLocked notes when fresh reads begin and end.
+func (m *mirror) timeReadsLocked(now time.Duration) {
+	begun, done := m.core.Reads()
+	if m.read != 0 && m.read <= done {
+		m.read, m.readTook = 0, min(now-m.readAt, m.readTook+maxReadGrowth)
+	}
+	if m.read == 0 && begun > done {
+		m.read, m.readAt = begun, now
+	}
+}
+
+// unreadLocked returns for how long a fresh read has been overdue. Between distant nodes each one takes long.
+func (m *mirror) unreadLocked() time.Duration {
+	if m.read == 0 {
+		return 0
+	}
+	return max(0, m.elapsed.Mono()-m.readAt-m.readTook)
 }
 
 // publishReachLocked shows checks whether a fresh read is worth their wait.

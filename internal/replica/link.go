@@ -28,6 +28,10 @@ type linkState struct {
 	checks, searches probes
 
 	leveledAt time.Duration // when the table last had all that a node had, by elapsed
+	// The oldest fresh read under way, or 0, when it has begun, and how long one usually takes.
+	read             uint64
+	readAt, readTook time.Duration
+
 	hasDialed bool
 	copied    bool // the table has had all that a node had, at copiedAt
 	copiedAt  time.Duration
@@ -69,6 +73,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 		Loading: !s.caughtUp || s.phase == remote, Covered: !m.copied && s.fallback != nil,
 		Balanced: m.balancedLocked(), NodeStarting: m.nodeIsStarting(),
 		Unproven: m.unprovenLocked(), Unleveled: m.elapsed.Mono() - m.leveledAt, Behind: m.core.Behind(),
+		Term: m.termLocked(), Unread: m.unreadLocked(),
 	}
 
 	for _, a := range m.link.Step(now, e) {

@@ -189,7 +189,9 @@ func (m *mirror) wait(ctx context.Context, ok func() bool) error {
 
 // replicateLocked hands an event to core, and applies its output. An error means that the session must end.
 func (m *mirror) replicateLocked(e replication.Event) (err error) {
-	out := m.core.Step(m.coreNow(), e)
+	now := m.coreNow()
+	out := m.core.Step(now, e)
+	m.timeReadsLocked(now.Mono)
 
 	if s := m.session; s != nil {
 		if len(out.Wake) > 0 {
@@ -219,7 +221,7 @@ func (m *mirror) replicateLocked(e replication.Event) (err error) {
 		m.granter.WakeLocked()
 	}
 
-	if m.core.Deadline()+tickInterval/2 < m.nextTick { // the event has left work that cannot wait for an idle tick
+	if m.core.Deadline()+hurriedTick < m.nextTick { // the event has left work that cannot wait for the next tick
 		m.tickNow.Signal()
 	}
 	m.changed.Broadcast()

@@ -22,6 +22,8 @@ const (
 
 // Status describes a replica. client.Status describes the fields.
 type Status struct {
+	Name                   string
+	Lease, LeaseLimit      string
 	Ready                  bool
 	Node                   string
 	Since                  time.Time
@@ -67,6 +69,9 @@ func (r *Replica) Status() Status {
 	}
 	st.Records, st.Bytes = s.table.Size()
 
+	limit := r.core.Term().Limit
+	st.Name, st.Lease, st.LeaseLimit = r.cfg.Name, leaseWord(st.Leased, limit), limit.String()
+
 	if s.filter != nil {
 		l := &r.lookups
 		st.Filter = &FilterStatus{
@@ -111,6 +116,10 @@ type statusLog struct {
 	unknownLogged bool          // the log has said that checks are Unknown
 	unknownSince  time.Duration // when that was logged
 	recovered     bool          // the replica has adopted a recovered cluster's voter list; still to be logged
+
+	limit          replication.Limit // of the last line about the lease
+	withheld       bool
+	infoAt, warnAt time.Duration // the earliest times of the next such lines
 }
 
 // logWaiting logs once why Open is still waiting for a node.

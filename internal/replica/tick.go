@@ -18,6 +18,9 @@ const (
 	// checks tokens, [follow.IdleTick] takes its place, because each tick wakes several threads of the runtime.
 	tickInterval = 100 * time.Millisecond
 	minTick      = 5 * time.Millisecond
+	// hurriedTick is to a short lease what tickInterval is to a full one. It applies while the link searches for a node
+	// without a full lease, and no timer of core runs later than this.
+	hurriedTick = tickInterval / 4
 	// sweepInterval is the time between two evictions of expired records.
 	sweepInterval = 10 * time.Second
 )
@@ -70,6 +73,7 @@ func (m *mirror) tick(ctx context.Context) {
 
 		m.logStatus()
 		m.granter.Log(m.log)
+		m.logTerm()
 	}
 }
 
@@ -109,6 +113,9 @@ func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	// A check that races with this has either reset idle by now, or will see asleep.
 	if m.asleep.Load() && m.idle.Load() && m.link.Responsive(mono) && !m.link.Searching() {
 		longest = min(max(m.snap.Load().fresh.Left(now, m.failoverAge), tickInterval), follow.IdleTick)
+	}
+	if m.link.Searching() && m.termLocked().Limited {
+		longest = hurriedTick
 	}
 	if m.gateLeft > 0 && m.snap.Load().gate != nil {
 		longest = min(longest, m.gateLeft)

@@ -10,7 +10,9 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -102,12 +104,21 @@ func run(addr string) (err error) {
 		return err
 	}
 	log.Print("http://", listener.Addr())
-	return (&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}).Serve(listener)
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	stopped, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(stopped, func() { _ = server.Close() })
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
 }
 
 func main() {
 	if len(os.Args) != 2 {
 		log.Fatal("usage: api-keys HOST:PORT")
 	}
-	log.Fatal(run(os.Args[1]))
+	if err := run(os.Args[1]); err != nil {
+		log.Fatal(err)
+	}
 }

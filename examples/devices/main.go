@@ -12,6 +12,8 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -46,11 +48,16 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer revoked.Close() // or other instances' logouts wait for this one
 	site, err := newSite(revoked, []byte(os.Getenv("JWT_SECRET")))
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(http.ListenAndServe("127.0.0.1:8080", site))
+	go func() { log.Fatal(http.ListenAndServe("127.0.0.1:8080", site)) }()
+
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, os.Interrupt, syscall.SIGTERM)
+	<-stop
 }
 
 type site struct {

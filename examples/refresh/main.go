@@ -14,6 +14,8 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -169,12 +171,21 @@ func run(addr string) error {
 		return err
 	}
 	log.Print("http://", listener.Addr(), " (alice, wonderland)")
-	return (&http.Server{Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}).Serve(listener)
+	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}
+	stopped, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(stopped, func() { _ = server.Close() })
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
 }
 
 func main() {
 	if len(os.Args) != 2 {
 		log.Fatal("usage: refresh HOST:PORT")
 	}
-	log.Fatal(run(os.Args[1]))
+	if err := run(os.Args[1]); err != nil {
+		log.Fatal(err)
+	}
 }

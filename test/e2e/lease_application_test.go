@@ -68,6 +68,9 @@ func serveApplication(ctx context.Context, addr string, c *client.Client, ready 
 		if r.URL.Path == "/readyz" {
 			return "ready", ready(r.Context())
 		}
+		if st := c.Status(); r.URL.Path == "/lease" {
+			return strings.TrimSpace(st.Lease + " " + st.LeaseLimit), nil
+		}
 		text := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 		claims, err := token.ParseUnverified(text)
 		if err != nil {

@@ -81,6 +81,23 @@ func TestLeaseDelaysLogoutsBriefly(t *testing.T) {
 	}
 }
 
+// Of several replicas that are killed, only the first makes a logout wait for a full lease.
+func TestLeaseOfCrashLoopCostsOneLongWait(t *testing.T) {
+	s := newSite(t)
+	s.shortenLeases()
+	for i := range 5 {
+		p := s.anotherReplica()
+		s.start(p)
+		s.awaitLease(p, "short expired", func() {})
+		p.Kill()
+		l := newLogin()
+		if took := s.logOut(s.nodes[i%len(s.nodes)], l); took >= shortestLeaseWait {
+			t.Errorf("the logout after crash %d took %s, want less than %s", i, took, shortestLeaseWait)
+		}
+		s.expect("after a crash", l, "revoked", s.except())
+	}
+}
+
 // No logout waits out a lease while nodes, applications, sidecars and gateways stop in good order and start again.
 func TestLeaseIsReturnedInRollingRestart(t *testing.T) {
 	onBothSites(t, func(t *testing.T, s *site) {

@@ -40,7 +40,7 @@ type site struct {
 type instance struct {
 	*agentproc.Process
 	name, addr, redis string
-	args              []string
+	args, env         []string
 	isApplication     bool // it runs runApplication
 	hasAPI            bool
 }
@@ -145,7 +145,8 @@ func (s *site) start(all ...*instance) {
 	defer cancel()
 	for _, p := range all {
 		cfg := agentproc.Config{
-			Args: append(p.args, "--api-addr", p.addr), Env: slices.Clone(s.cli.Env), Dir: s.cli.Home, Unready: true,
+			Args: append(p.args, "--api-addr", p.addr), Env: slices.Concat(s.cli.Env, p.env), Dir: s.cli.Home,
+			Unready: true,
 		}
 		if p.isApplication {
 			cfg.Env = append(cfg.Env, applicationVariable+"=1")

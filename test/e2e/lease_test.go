@@ -72,21 +72,23 @@ func (s *site) resume(all ...*instance) {
 // While a node is frozen, all others see each write at once. So does that node when it resumes. Each node has its turn,
 // so each follower loses its own.
 func TestCheckBesideFrozenNode(t *testing.T) {
-	onBothSites(t, func(t *testing.T, s *site) {
-		for _, n := range s.nodes {
-			others, l := s.except(n), newLogin()
-			s.expect("before "+n.name+" is frozen", l, "active", s.except())
-			harness.Freeze(t, n.Process)
-			s.logOut(others[0], l)
-			s.expect(n.name+" is frozen", l, "revoked", others)
+	onBothSites(t, func(_ *testing.T, s *site) { s.freezeEachNode() })
+}
 
-			l = newLogin()
-			s.logOut(others[1], l)
-			wait := s.beginChecks(n.name+" resumes", l, "revoked", s.except())
-			s.resume(n)
-			wait()
-		}
-	})
+func (s *site) freezeEachNode() {
+	for _, n := range s.nodes {
+		others, l := s.except(n), newLogin()
+		s.expect("before "+n.name+" is frozen", l, "active", s.except())
+		harness.Freeze(s.t, n.Process)
+		s.logOut(others[0], l)
+		s.expect(n.name+" is frozen", l, "revoked", others)
+
+		l = newLogin()
+		s.logOut(others[1], l)
+		wait := s.beginChecks(n.name+" resumes", l, "revoked", s.except())
+		s.resume(n)
+		wait()
+	}
 }
 
 // The same holds for a node that is killed and started again.

@@ -44,6 +44,12 @@ func takeDown(n *rig.Network, addrs ...string) {
 	n.Cut(addrs...)
 }
 
+// faults are the ways in which a node can fail for the clients of one network.
+var faults = map[string]func(n *rig.Network, addr string){
+	"frozen": func(n *rig.Network, addr string) { n.Frozen.Store(addr, true) },
+	"killed": func(n *rig.Network, addr string) { takeDown(n, addr) },
+}
+
 // crashReplica starts a replica, and lets it vanish after a while without a word.
 func crashReplica(t *testing.T, cluster *rig.Cluster) {
 	n := networkTo(cluster)
@@ -202,10 +208,7 @@ func TestCrashLoopCostsOneLongWait(t *testing.T) {
 
 // Without a full lease, checks hardly wait beside a node that has frozen or died, and see each write that returns.
 func TestLimitedLeaseBesideFailedNode(t *testing.T) {
-	for name, fault := range map[string]func(n *rig.Network, addr string){
-		"frozen": func(n *rig.Network, addr string) { n.Frozen.Store(addr, true) },
-		"killed": func(n *rig.Network, addr string) { takeDown(n, addr) },
-	} {
+	for name, fault := range faults {
 		for _, mode := range []Mode{Full, Filter} {
 			t.Run(fmt.Sprint(name, "/", mode), func(t *testing.T) {
 				forEachLimit(t, func(t *testing.T, cluster *rig.Cluster, n *rig.Network, open func(Config) *Client) {
@@ -253,33 +256,47 @@ func TestLimitedLeaseBehindBalancer(t *testing.T) {
 	}, "late") // openLate needs its session to last
 }
 
-// Writes return sooner without a full lease, but checks take a silence for an outage no sooner. They then go on from
+// Writes return sooner without a full lease, but checks take a fault for an outage no sooner. They then go on from
 // memory.
 func TestLimitedLeaseInOutage(t *testing.T) {
-	forEachLimit(t, func(t *testing.T, cluster *rig.Cluster, n *rig.Network, open func(Config) *Client) {
-		c := open(Config{Addrs: cluster.Addrs, Dial: n.Dial})
-		WaitFor(t, c, "a renewal", func() bool { return c.Status().QuorumAge < 300*time.Millisecond })
-		heardAt := time.Now().Add(-c.Status().QuorumAge)
-		for _, addr := range cluster.Addrs {
-			n.Frozen.Store(addr, true)
-		}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			forEachLimit(t, func(t *testing.T, cluster *rig.Cluster, n *rig.Network, open func(Config) *Client) {
+				c := open(Config{Addrs: cluster.Addrs, Dial: n.Dial})
+				WaitFor(t, c, "a renewal", func() bool { return c.Status().QuorumAge < 300*time.Millisecond })
+				heardAt := time.Now().Add(-c.Status().QuorumAge)
+				for _, addr := range cluster.Addrs {
+					fault(n, addr)
+				}
 
-		timedWrite(t, cluster.Servers[cluster.Addrs[0]], rig.DenyOldTokens(t, 0, 1)[0])
-		for {
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			v := c.CheckContext(ctx, rig.AliceClaims(t, "old0"))
-			cancel()
-			if v.Status == revocation.Active || time.Since(heardAt) > time.Minute {
-				break
-			}
+				timedWrite(t, cluster.Servers[cluster.Addrs[0]], rig.DenyOldTokens(t, 0, 1)[0])
+				for accepted := false; !accepted && time.Since(heardAt) < time.Minute; {
+					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+					accepted = c.CheckContext(ctx, rig.AliceClaims(t, "old0")).Status == revocation.Active
+					cancel()
+				}
+				if got := time.Since(heardAt) - replication.LeaseTime; got.Abs() > replication.RenewEvery {
+					t.Errorf("memory answers %s after a full lease would have ended, want about then", got)
+				}
+				if _, sum := slowestCheck(t, c, 10*time.Second); sum > time.Second {
+					t.Errorf("later checks have waited for %s in all, want at most a second", sum)
+				}
+			})
+		})
+	}
+}
+
+// When its only node stops in good order, the holder of a short lease goes on from memory at once.
+func TestShortLeaseIsRecalled(t *testing.T) {
+	forEachLimit(t, func(t *testing.T, cluster *rig.Cluster, n *rig.Network, open func(Config) *Client) {
+		own := cluster.Addrs[0]
+		c := open(Config{Addrs: []string{own}, Dial: n.Dial})
+		cluster.Servers[own].Node.Resign(t.Context())
+		takeDown(n, own)
+		if _, sum := slowestCheck(t, c, 3*time.Second); sum > 200*time.Millisecond {
+			t.Errorf("the checks have waited for %s, want at most the pause before a dial", sum)
 		}
-		if got := time.Since(heardAt) - replication.LeaseTime; got.Abs() > replication.RenewEvery {
-			t.Errorf("memory answers %s after a full lease would have ended, want about then", got)
-		}
-		if _, sum := slowestCheck(t, c, 20*time.Second); sum > time.Second {
-			t.Errorf("later checks have waited for %s in all, want at most a second", sum)
-		}
-	})
+	}, "late", "frozen")
 }
 
 // A replica that keeps being late warns once, even without a logger, and has its lease back when it has been prompt.

@@ -25,6 +25,7 @@ type Now struct {
 type Term struct {
 	Limited            bool
 	Length, RenewEvery time.Duration // Length is 0 if it is withheld
+	Recalled           bool          // its node has ended it early, as it would have ended a full one
 }
 
 // Peer is what the node of a session has said in it.

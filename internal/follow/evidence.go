@@ -17,7 +17,7 @@ const (
 // CutOff reports whether the replica has failed to reach a quorum through any of its addresses, and waits no more.
 func (l *Link) CutOff() bool {
 	refused := l.now.Unproven > 0 && l.Refused()
-	return (refused || l.hasSearched(searchTime)) && !l.mayReachQuorum()
+	return (refused || l.hasSearched(searchTime)) && l.evidenceCounts()
 }
 
 // Unanswered is CutOff for a check whose time has run out. It needs a shorter search, but only in a process that has
@@ -27,8 +27,15 @@ func (l *Link) Unanswered() bool {
 		return true
 	}
 	stalled := l.now.Mono < l.pace.starvedUntil
-	tooSoon := l.now.Term.Limited && l.now.Unproven < fullLease // writes return already, as they would not otherwise
-	return !stalled && !tooSoon && (l.hasSearched(minSearchTime) || l.crowdHasWaited()) && !l.mayReachQuorum()
+	return !stalled && (l.hasSearched(minSearchTime) || l.crowdHasWaited()) && l.evidenceCounts()
+}
+
+// evidenceCounts reports whether checks may act on what the search has found. With a short lease or none, writes return
+// sooner. A fault that a full lease would have outlasted must not let them be missed.
+func (l *Link) evidenceCounts() bool {
+	t := l.now.Term
+	tooSoon := t.Limited && !t.Recalled && l.now.Unproven < fullLease
+	return !tooSoon && !l.mayReachQuorum()
 }
 
 // CatchingUp reports whether the replica hears from its node, and lacks too many records to get a lease soon.

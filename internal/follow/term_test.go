@@ -109,3 +109,18 @@ func TestSilenceOfDeadSessionIsNoEvidence(t *testing.T) {
 	expect(t, "the time until a new session", s.next("Dial"), 300*ms)
 	expect(t, "evidence", s.hasEvidence(), false)
 }
+
+// A full lease would outlast a short refusal, as by a proxy that restarts. Only a recall shows that the node has gone.
+func TestRefusalsCountWhenFullLeaseWouldEnd(t *testing.T) {
+	recalled := short
+	recalled.Recalled = true
+	for term, want := range map[Term]time.Duration{short: leaseTime, withheld: leaseTime, recalled: 2 * beat} {
+		s := leased(t, 1)
+		s.now.Term = term
+		s.pass(2 * beat)
+		s.step(Move{Addr: "a"})
+		s.step(Ended{Failure: Failed})
+		s.when(s.hasEvidence)
+		expect(t, fmt.Sprint(term, ": the time until there is evidence"), s.now.Unproven, want)
+	}
+}

@@ -118,7 +118,11 @@ func (m *mirror) termLocked() follow.Term {
 	if t.Limit == replication.Unlimited {
 		return follow.Term{}
 	}
-	return follow.Term{Limited: true, Length: t.Length, RenewEvery: t.RenewAfter(m.cfg.ProbeEvery)}
+	until, _ := m.core.Lease()
+	return follow.Term{
+		Limited: true, Length: t.Length, RenewEvery: t.RenewAfter(m.cfg.ProbeEvery),
+		Recalled: t.Length > 0 && until < never,
+	}
 }
 
 // timeReadsLocked notes when fresh reads begin and end.

@@ -65,7 +65,7 @@ func (s *site) shortenLeases() {
 	})
 }
 
-// With short leases too, all see each write at once while a node is frozen. Sidecar and gateway log that theirs is short.
+// With short leases too, all see each write at once while a node is frozen. Sidecar and gateway log the change.
 func TestShortLeasesBesideFrozenNode(t *testing.T) {
 	s := newSite(t)
 	s.shortenLeases()

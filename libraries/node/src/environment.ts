@@ -1,5 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
-import { homedir } from 'node:os';
+import { homedir, hostname } from 'node:os';
+import { randomHex } from './lease.js';
 import { DEFAULT_URL, MAX_URL, type NodeUrl, parseUrl, unquote } from './url.js';
 import { messageOf } from './verdict.js';
 
@@ -39,6 +40,26 @@ export function findUrl(url: string | undefined, urlFile: string | undefined): (
     }
     return known;
   };
+}
+
+/** Returns a name for a client of this process. A node keeps its record of late polls under it. */
+export function newName(): string {
+  const host = (ifAllowed(hostname) ?? 'unknown').slice(0, 48).replace(/[^\w.-]/g, '_');
+  return `${host}-${process.pid}-${randomHex(2)}`;
+}
+
+/** Reports whether the host freezes this process between requests, so that writes would wait out each lease. */
+export function isFrozen(): boolean {
+  return ifAllowed(() => process.env.AWS_LAMBDA_FUNCTION_NAME) !== undefined;
+}
+
+/** Deno throws without a permission. */
+function ifAllowed<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
 }
 
 /** An error of the file system has the name of the file, which may be a token. Only its code is kept. */

@@ -21,8 +21,8 @@ const SLICE_MS = 100;
 /** A lease wanes when it has become so much shorter. A node renews its own every 250 ms. */
 const WANING_MS = 400;
 
-/** A poll that has taken longer says more about this process than about the lease. */
-const TIMELY_MS = 1300;
+/** A poll that is more overdue than this says more about this process than about the lease. */
+const TIMELY_MS = 300;
 
 /** One request to one address. */
 export interface Attempt {
@@ -75,11 +75,12 @@ export class Evidence {
   }
 
   /** Takes the lease in the answer to a poll. If it begins to wane, the caller must ask the other addresses. */
-  takeLease({ cluster, leaseMs }: Sync, sent: Time): 'wanes' | undefined {
+  takeLease(sync: Sync, sent: Time, waitMs: number): 'wanes' | undefined {
+    const leaseMs = sync.limit ? sync.quorumMs : sync.leaseMs;
     const at = now();
     const tookMs = since(sent, at);
     // The leases of a sidecar vary too much.
-    if (!cluster || leaseMs === 0 || tookMs > TIMELY_MS) return undefined;
+    if (!sync.cluster || leaseMs === 0 || tookMs > waitMs + TIMELY_MS) return undefined;
     const leftMs = leaseMs - tookMs;
     if (this.wanes(at)) {
       const isRenewed = since(this.wanesUntil, at) + leftMs > 0;

@@ -1,6 +1,6 @@
 import type { SecureContextOptions } from 'node:tls';
 import { Client, type Status } from './client.js';
-import { findUrl } from './environment.js';
+import { findUrl, isFrozen, newName } from './environment.js';
 import { atExit } from './exit.js';
 import { withoutFilter } from './filter/status.js';
 import { Filter } from './filter.js';
@@ -20,12 +20,21 @@ export { type Loaded, type Names, Rows, type RowsOptions } from './rows.js';
 const CUT_SHORT =
   'the process ends during a password change, so a login with the old password may be valid: await close() first';
 
+const REASONS = new Map([
+  ['late', ': its polls keep coming late, as when the event loop is blocked. The lease returns when they are prompt'],
+  ['crowded', ': the node has too many holders of leases'],
+  ['sidecar', ': the sidecar has no lease to share'],
+]);
+
 export interface RevokdOptions extends Options {
   /** A file with the URL. Default: REVOKD_URL_FILE. */
   urlFile?: string | undefined;
   /** `ca` replaces the authority of the URL. `cert` and `key` are a client certificate. All are contents, not paths. */
   tls?: SecureContextOptions | undefined;
-  /** With false the process holds no lease, so each check asks a node, unless you state `maxLagMs`. Default: true. */
+  /**
+   * With false the process holds no lease, so each check asks a node, unless you state `maxLagMs`. Default: true. On
+   * AWS Lambda it is always false.
+   */
   follower?: boolean | undefined;
 }
 
@@ -38,13 +47,22 @@ export class Revokd extends Client {
   private readonly queue: Queue;
   private readonly follower: Follower;
   private readonly follows: boolean;
+  private readonly name: string;
+  private readonly frozen = isFrozen();
 
   /** It does no I/O. */
   constructor(options: RevokdOptions = {}) {
     const settings = settingsOf(options, ['urlFile', 'tls', 'follower']);
-    super(new Sockets(findUrl(options.url, options.urlFile), options.tls), settings);
-    this.follows = options.follower ?? true;
+    const name = newName();
+    super(new Sockets(findUrl(options.url, options.urlFile), options.tls, name), settings);
+    this.name = name;
+    this.follows = !this.frozen && (options.follower ?? true);
     const { checker } = this.real;
+    checker.lease.onWithheld = (limit) => {
+      if (limit === 'new') return; // Each job of a worker would log it.
+      const reason = REASONS.get(limit) ?? '';
+      settings.warn(`lease ${limit}`, `${name} gets no lease, so each check asks a node (${limit})${reason}`);
+    };
     if (settings.filter !== false && this.follows) checker.filter = new Filter(settings);
     const survey = new Survey(this.real, settings.timeoutMs);
     this.queue = new Queue(checker);
@@ -52,7 +70,8 @@ export class Revokd extends Client {
   }
 
   override status(): Status {
-    const status = { ...super.status(), following: this.follower.running };
+    const { name, frozen } = this;
+    const status = { ...super.status(), following: this.follower.running, name, ...(frozen && { limit: 'frozen' }) };
     if (!status.filter || this.follows) return status;
     return { ...status, filter: withoutFilter('loading', 'the filter needs the follower, which is turned off') };
   }

@@ -1,3 +1,4 @@
+import type { Status } from './client.js';
 import { add, later, NEVER, now, since, type Time } from './clock.js';
 import type { Nodes } from './nodes.js';
 import type { Sync } from './protocol.js';
@@ -11,6 +12,12 @@ export class Lease {
   /** Whether the follower's polls ask for it. */
   wanted = false;
   until = NEVER;
+  /** Why the latest answer had a short lease, or none. */
+  limit: string | undefined;
+  /** What was left of the lease in that answer when it arrived. It is undefined if there was none. */
+  leftMs: number | undefined;
+  /** Called when the node begins to withhold the lease. */
+  onWithheld: ((limit: string) => void) | undefined;
   /** Resolves when all releases so far have ended. */
   released: Promise<unknown> | undefined;
   private id: string | undefined;
@@ -23,15 +30,21 @@ export class Lease {
     return since(this.until, at) < 0;
   }
 
+  status(): Pick<Status, 'lease' | 'limit'> {
+    const { limit } = this;
+    if (this.leftMs === undefined || !this.holds(now())) return { lease: 'none', limit };
+    return { lease: limit ? 'short' : 'full', limit };
+  }
+
   /** Returns the id for a poll. */
   ask(): string | undefined {
     if (!this.wanted) return undefined;
     this.granter ??= this.nodes.current();
-    return (this.id ??= randomId());
+    return (this.id ??= randomHex(8));
   }
 
   /** Takes the answer to a poll with this id, after the state has taken its changes. */
-  take(id: string, { leaseMs, recall }: Sync, sent: Time, address: Address): void {
+  take(id: string, { leaseMs, limit, recall }: Sync, sent: Time, address: Address): void {
     if (id !== this.id) {
       // The release may have overtaken the poll.
       if (leaseMs > 0) this.send(id, address, false);
@@ -39,8 +52,15 @@ export class Lease {
       this.granter = address;
       this.release();
     } else if (leaseMs > 0) {
+      const at = now();
       this.granter = address;
-      this.until = later(this.until, add(sent, leaseMs), now());
+      this.until = later(this.until, add(sent, leaseMs), at);
+      this.limit = limit;
+      this.leftMs = leaseMs - since(sent, at);
+    } else {
+      if (limit && (limit !== this.limit || this.leftMs !== undefined)) this.onWithheld?.(limit);
+      this.limit = limit;
+      this.leftMs = undefined;
     }
   }
 
@@ -48,7 +68,7 @@ export class Lease {
   release({ exiting = false, next }: { exiting?: boolean; next?: Address | undefined } = {}): void {
     const { id, granter } = this;
     this.until = NEVER;
-    this.id = this.granter = undefined;
+    this.id = this.granter = this.limit = this.leftMs = undefined;
     if (!id || !granter) return;
     // The granter may be out of reach, and another node passes the release on.
     for (const address of new Set([granter, next ?? this.nodes.current() ?? granter])) this.send(id, address, exiting);
@@ -61,6 +81,7 @@ export class Lease {
   }
 }
 
-function randomId(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+export function randomHex(size: number): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(size));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -56,6 +56,7 @@ export class Sockets implements Transport {
   constructor(
     private readonly url: () => NodeUrl,
     private readonly tls: SecureContextOptions | undefined,
+    private readonly name: string,
   ) {}
 
   addresses(): readonly Address[] {
@@ -81,7 +82,7 @@ export class Sockets implements Transport {
       (cluster ? 'Revokd-Cluster: 1\r\n' : '') +
       (filter ? `Revokd-Filter: ${filter}\r\n` : '') +
       (ifKeyless ? `Revokd-Verified-If-Keyless: ${ifKeyless}\r\n` : '') +
-      (lease ? `Revokd-Lease: ${lease}\r\n` : '') +
+      (lease ? `Revokd-Lease: ${lease}\r\nRevokd-Name: ${this.name}\r\n` : '') +
       (release ? `Revokd-Release: ${release}\r\n` : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     // The poll may have the only open connection. The node reads this request when it has answered that.

@@ -51,7 +51,7 @@ export async function leasingNode(t, run = 'r') {
     const asks = id !== undefined && body.run === node.run;
     if (asks) {
       const renews = node.polls.some((poll) => poll.id === id);
-      node.polls.push({ id, position: body.position });
+      node.polls.push({ id, position: body.position, name: request.headers['revokd-name'] });
       if (renews && body.position === node.position && !body.after) await new Promise((answer) => held.add(answer));
     }
     const changed = body.run !== node.run ? [0] : body.position < node.position ? [2] : [];

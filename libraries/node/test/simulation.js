@@ -58,6 +58,7 @@ export async function timed(promise) {
  * A node's `mode` is one of: healthy, behind, no_quorum, not_ready, refusing, silent. `delayMs` is its round trip, and
  * `members` are added to its answers. It holds a poll for the whole `wait_ms`, unless that asks for a first lease.
  * From `renewedAt` on it renews its own lease no more, so that the leases it grants wane, and then it has no quorum.
+ * With a `limit`, it grants at most `shortMs`, or else withholds the lease.
  */
 function simulatedNode(run) {
   const node = { run, mode: 'healthy', delayMs: 1, verdict: 'active', members: {}, calls: [], released: [] };
@@ -65,6 +66,7 @@ function simulatedNode(run) {
   const hangUp = () => node.hangUps++;
   const granted = new Set();
   const leftMs = () => 2500 - Math.max(0, clocks.timers - (node.renewedAt ?? Infinity));
+  const grantMs = () => Math.min(leftMs(), node.limit ? (node.shortMs ?? 0) : Infinity);
   const answer = ({ path, lease }, call, heldMs) => {
     if (path !== '/v1/sync') return { outcome: 'OUTCOME_REVOKED' };
     const mode = node.mode === 'healthy' && leftMs() <= 0 ? 'no_quorum' : node.mode;
@@ -80,7 +82,8 @@ function simulatedNode(run) {
       holds: true,
       no_quorum: mode === 'behind' || mode === 'no_quorum',
       behind: mode === 'behind',
-      lease_ms: grants ? heldMs + leftMs() : 0,
+      lease_ms: grants && grantMs() > 0 ? heldMs + grantMs() : 0,
+      ...(grants && node.limit && { limit: node.limit, quorum_ms: heldMs + leftMs() }),
       answers: call.tokens?.map(() => verdict),
       ...node.members,
     };
@@ -90,7 +93,7 @@ function simulatedNode(run) {
     node.calls.push({ ...call, lease: post.lease, reconnects: post.reconnects });
     if (post.release) node.released.push(post.release);
     const holds = call.run === node.run && node.mode !== 'refusing' && (!post.lease || granted.has(post.lease));
-    const mostMs = node.mode === 'healthy' && leftMs() > 200 ? Math.floor(leftMs() / 2) : 250;
+    const mostMs = node.mode === 'healthy' && grantMs() > 200 ? Math.floor(grantMs() / 2) : 250;
     const heldMs = holds ? Math.min(call.wait_ms ?? 0, mostMs) : 0;
     const respond = () => {
       if (node.mode === 'silent') return;

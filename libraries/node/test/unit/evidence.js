@@ -289,10 +289,10 @@ test('the time that a lease has lost counts toward the two seconds, unless the p
   for (const [pass, ms] of [[run, 1000], [pause, 2000]]) {
     const { evidence, holds } = evidenceFor('a');
     const poll = evidence.attempt('a', 1000);
-    evidence.takeLease({ cluster: true, leaseMs: 2500 }, now());
+    evidence.takeLease({ cluster: true, leaseMs: 2500 }, now(), 1000);
     await pass(1200);
     poll.stop();
-    evidence.takeLease({ cluster: true, leaseMs: 1300 }, now());
+    evidence.takeLease({ cluster: true, leaseMs: 1300 }, now(), 1000);
     const probe = evidence.attempt('a', 0);
     await run(ms - 1);
     assert.equal(holds(), false);
@@ -314,7 +314,7 @@ test('only the lease of a cluster that becomes shorter wanes, and not in a late 
     const results = leases.map((leaseMs) => {
       const sent = now();
       pause(tookMs);
-      return evidence.takeLease({ cluster, leaseMs }, sent);
+      return evidence.takeLease({ cluster, leaseMs }, sent, 1000);
     });
     assert.equal(results.filter(Boolean).length, want, leases.join());
   }

@@ -1,5 +1,7 @@
 // Leases: when memory counts, when a lease is released, and what an outage keeps.
 import assert from 'node:assert/strict';
+import { syncBuiltinESMExports } from 'node:module';
+import os from 'node:os';
 import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { Revokd as Edge } from 'revokd/edge';
@@ -41,6 +43,29 @@ test('with maxLagMs 0 the follower takes no lease, for which writes would wait i
   const { revokd, node } = await setUp(t, 1, { maxLagMs: 0 });
   await until('two polls', () => revokd.status().calls >= 3);
   assert.deepEqual(node.polls, []);
+});
+
+test('polls have the name that the status shows, and each client has its own', async (t) => {
+  const [first, second] = [await setUp(t), await setUp(t)];
+  await first.node.leased();
+  const { name } = first.revokd.status();
+  assert.match(name, new RegExp(`^[\\w.-]{1,48}-${process.pid}-[0-9a-f]{4}$`));
+  assert.deepEqual([...new Set(first.node.polls.map((poll) => poll.name))], [name]);
+  const names = [second.revokd, new Revokd(), new Revokd()].map((revokd) => revokd.status().name);
+  assert.ok(names.some((other) => other !== name));
+});
+
+test('a host name that is odd, long or not to be had still gives a name', (t) => {
+  const hostname = t.mock.method(os, 'hostname');
+  t.after(() => (hostname.mock.restore(), syncBuiltinESMExports()));
+  syncBuiltinESMExports();
+  for (const [read, want] of [
+    [() => `a b\r\nü${'x'.repeat(60)}`, `a_b___${'x'.repeat(42)}`],
+    [() => assert.fail('no permission'), 'unknown'],
+  ]) {
+    hostname.mock.mockImplementation(read);
+    assert.equal(new Revokd().status().name.slice(0, -5), `${want}-${process.pid}`);
+  }
 });
 
 test('a cached check reads each clock once', async (t) => {

@@ -20,10 +20,11 @@ export { type Loaded, type Names, Rows, type RowsOptions } from './rows.js';
 const CUT_SHORT =
   'the process ends during a password change, so a login with the old password may be valid: await close() first';
 
+/** The limits that the log explains. With `new`, each job of a worker would add a line. */
 const REASONS = new Map([
-  ['late', ': its polls keep coming late, as when the event loop is blocked. The lease returns when they are prompt'],
-  ['crowded', ': the node has too many holders of leases'],
-  ['sidecar', ': the sidecar has no lease to share'],
+  ['late', 'its polls keep coming late, as when the event loop is blocked. The lease returns when they are prompt'],
+  ['crowded', 'the node has too many holders of leases'],
+  ['sidecar', 'the sidecar has no lease to share'],
 ]);
 
 export interface RevokdOptions extends Options {
@@ -59,9 +60,8 @@ export class Revokd extends Client {
     this.follows = !this.frozen && (options.follower ?? true);
     const { checker } = this.real;
     checker.lease.onWithheld = (limit) => {
-      if (limit === 'new') return; // Each job of a worker would log it.
-      const reason = REASONS.get(limit) ?? '';
-      settings.warn(`lease ${limit}`, `${name} gets no lease, so each check asks a node (${limit})${reason}`);
+      const why = REASONS.get(limit);
+      if (why) settings.warn(`lease ${limit}`, `${name} gets no lease, so each check asks a node (${limit}): ${why}`);
     };
     if (settings.filter !== false && this.follows) checker.filter = new Filter(settings);
     const survey = new Survey(this.real, settings.timeoutMs);

@@ -1,4 +1,3 @@
-import type { Status } from './client.js';
 import { add, later, NEVER, now, since, type Time } from './clock.js';
 import type { Nodes } from './nodes.js';
 import type { Sync } from './protocol.js';
@@ -6,6 +5,13 @@ import type { Address } from './url.js';
 
 /** How long a release waits for its answer. */
 const RELEASE_MS = 500;
+
+export interface LeaseStatus {
+  /** With `none`, each check asks a node, unless you have stated `maxLagMs`. */
+  readonly lease: 'full' | 'short' | 'none';
+  /** Why the lease is short or withheld: `expired`, `late`, `new`, `crowded`, `sidecar`, or on AWS Lambda `frozen`. */
+  readonly limit: string | undefined;
+}
 
 /** Lease is a node's promise that no write returns before the follower has confirmed it, or the lease has run out. */
 export class Lease {
@@ -30,7 +36,7 @@ export class Lease {
     return since(this.until, at) < 0;
   }
 
-  status(): Pick<Status, 'lease' | 'limit'> {
+  status(): LeaseStatus {
     const { limit } = this;
     if (this.leftMs === undefined || !this.holds(now())) return { lease: 'none', limit };
     return { lease: limit ? 'short' : 'full', limit };

@@ -46,7 +46,7 @@ test('a withheld lease is logged once, with the name and the reason, unless the 
     [WITHHELD, /\(late\): .*event loop/],
     [{ limit: 'crowded' }, /\(crowded\): .*too many/],
     [{ limit: 'sidecar' }, /\(sidecar\): .*sidecar/],
-    [{ limit: 'constructor' }, /\(constructor\)$/],
+    [{ limit: 'expired' }, undefined], // Its node lacks a lease of its own.
     [{ limit: 'new' }, undefined],
     [SHORT, undefined],
   ]) {

@@ -73,7 +73,7 @@ app.delete('/me', answer(async (req) => {
   users.delete(id);
 }));
 
-// The rest is as it was, but for a login's sid and second read of the password, and userOf in place of jwt.verify.
+// The rest is as it was, but for a login's sid and second read of the password, userOf for jwt.verify, and SIGTERM.
 
 app.post('/login', answer(async (req) => {
   for (const [id, { name, password }] of users) {
@@ -90,4 +90,5 @@ app.use(/** @type {express.ErrorRequestHandler} */ ((error, req, res, next) => {
   res.status(error instanceof jwt.JsonWebTokenError ? 401 : error.status ?? 500).json({ error: error.message });
 }));
 
-app.listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
+const server = app.listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
+process.once('SIGTERM', () => server.close(() => revokd.close().then(() => process.exit()))); // or logouts would wait

@@ -2,12 +2,14 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import jwt from 'jsonwebtoken';
 import { Revokd } from 'revokd';
 import { freePort, patient, REFRESH_SECRET, SECRET, sign, singleNode, start, stop, until } from './cluster.js';
+import { testSigterm } from './sigterm.js';
 
 const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
 const block = (name) => /^```\w+\n(.*?)```/s.exec(guide.split(`<!-- ${name} -->\n`)[1])[1];
@@ -153,5 +155,18 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt', '--jwt
       assert.equal((await refresh(rest)).status, 503);
       assert.equal(await post('/login', '', { user: 'ann', password: 'rose' }), 200);
     });
+  });
+}
+
+const example = readFileSync(join(process.env.REVOKD_GUIDE, '../../../examples/express/app.js'), 'utf8');
+
+for (const [file, code, secret] of [
+  ['guide.mjs', block('program'), SECRET],
+  ['express.cjs', example, 'super-secret'],
+]) {
+  test(`at SIGTERM, ${file} finishes its requests, releases its lease and ends`, (t) => {
+    mkdirSync('run', { recursive: true });
+    const headers = () => ({ authorization: `Bearer ${sign({ sub: 'ann', id: 1 }, secret)}`, connection: 'close' });
+    return testSigterm(t, `run/${file}`, code, (url) => fetch(`${url}/me`, { headers: headers() }));
   });
 }

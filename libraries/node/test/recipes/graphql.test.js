@@ -5,6 +5,7 @@ import { createClient } from 'graphql-ws';
 import { Revokd, verified } from 'revokd';
 import WebSocket from 'ws';
 import { sign, singleNode, stop, until } from '../cluster.js';
+import { testSigterm } from '../sigterm.js';
 import { recipe, serve } from './pages.js';
 
 test('Apollo Server and graphql-ws', async (t) => {
@@ -100,4 +101,20 @@ test('Apollo Server and graphql-ws', async (t) => {
     assert.deepEqual(await closes(subscribe(token, token)), [1013, 1013]);
     await receives(open, 'erin');
   });
+});
+
+test('at SIGTERM, the server closes its WebSockets, finishes its requests, releases its lease and ends', async (t) => {
+  writeFileSync('test/recipes/logout.js', recipe('graphql.md', 'logout.js'));
+  const request = (url) => {
+    const authorization = `Bearer ${sign({ sub: 'ann' })}`;
+    const headers = { authorization, 'content-type': 'application/json', connection: 'close' };
+    return fetch(`${url}/graphql`, { method: 'POST', headers, body: '{"query":"{ me }"}' });
+  };
+  const subscribe = (url) =>
+    new Promise((next, error) => {
+      const options = { webSocketImpl: WebSocket, connectionParams: { token: sign({ sub: 'bob' }) }, retryAttempts: 0 };
+      const client = createClient({ url: `${url.replace('http', 'ws')}/graphql`, ...options });
+      t.after(client.subscribe({ query: 'subscription { me }' }, { next, error, complete() {} }));
+    });
+  await testSigterm(t, 'test/recipes/run-sigterm.js', recipe('graphql.md', 'graphql.js'), request, subscribe);
 });

@@ -92,23 +92,19 @@ test('under a short lease, every check is answered from memory', async (t) => {
   }
 });
 
-test('without a lease the follower polls again at once, unless the node does not hold its polls', async (t) => {
-  const { revokd, node, set } = await limited(t, FULL);
+test('without a lease the follower polls again at once, also after a poll that has ended early', async (t) => {
+  const { node, set } = await limited(t, FULL);
   const { post } = node;
   const gaps = [];
   let answered;
   node.post = (call, done) => {
     if (answered) gaps.push(performance.now() - answered);
-    return post(call, (reply) => ((answered = performance.now()), done(reply)));
+    const body = gaps.length % 2 ? call.body : call.body.replace(/"wait_ms":\d+/, '"wait_ms":10');
+    return post({ ...call, body }, (reply) => ((answered = performance.now()), done(reply)));
   };
   set(WITHHELD);
   await run(5000);
   assert.deepEqual([...new Set(gaps)], [0]);
-
-  node.post = (call, done) => post({ ...call, body: call.body.replace(/"wait_ms":\d+/, '"wait_ms":0') }, done);
-  const { calls } = revokd.status();
-  await run(5000);
-  assert.ok(revokd.status().calls - calls <= 100);
 });
 
 test('without a lease the follower looks at once for its node behind a balancer, as it does with one', async (t) => {

@@ -11,6 +11,7 @@ const WITHHELD = { limit: 'late', shortMs: 0 };
 
 /** Returns a client of a cluster whose full lease has given way to these terms, and then `ms` have passed. */
 async function limited(t, terms, { ms = 0, count = 3, ...options } = {}) {
+  t.mock.method(Math, 'random', () => 0.999); // The first survey comes after 20 s, and prefers the first node.
   const log = [];
   const simulation = await simulate(t, { count, log: (line) => log.push(line), ...options });
   simulation.set({ members: { cluster: true } });

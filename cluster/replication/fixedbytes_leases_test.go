@@ -35,11 +35,12 @@ var leaseExamples = []frameExample{
 		write: func(s *sessionEnd) {
 			s.lease.id, s.lease.term = exampleLeaseID, Term{600 * time.Millisecond, LimitExpired}
 			s.cfg.ProbeEvery, s.lease.renewal.roundTrip = time.Second, 130*time.Millisecond
+			s.startedAt = s.now.Mono - time.Minute
 			s.maybeProbe(s.peer, 0)
 		},
 		read: func(s *sessionEnd, name string) {
 			s.hear(name)
-			s.want("the renewal", s.peer.renewal, renewal{200 * time.Millisecond, 130 * time.Millisecond})
+			s.want("the renewal", s.peer.renewal, renewal{200 * time.Millisecond, LeaseTime, 130 * time.Millisecond})
 		},
 	},
 	{

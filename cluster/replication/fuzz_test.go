@@ -70,7 +70,7 @@ func sampleMessages() [][]byte {
 		one(frameApprove, func(w *writer) { w.uint(1); w.uint(2) }),
 		one(frameHolders, func(w *writer) { w.flag(false); w.uint(1); w.string("c"); w.fixed64(7) }),
 		one(frameHeld, func(*writer) {}),
-		one(frameRenewal, func(w *writer) { w.uint(200); w.uint(3) }),
+		one(frameRenewal, func(w *writer) { w.uint(200); w.uint(900); w.uint(3) }),
 		one(frameTerm, func(w *writer) { w.uint(1); w.uint(1); w.uint(600); w.uint(2500) }),
 		one(frameLapse, func(w *writer) { w.string("app"); w.flag(true); w.flag(true); w.string("sidecars") }),
 		buildMessage(func(w *writer) { w.hello(hello{version: 3, name: "b", boot: 1}) }),

@@ -93,7 +93,9 @@ func (r *Replica) receiveLapse(p *peer, f *reader) {
 	case news.atSidecar && !r.cfg.Client:
 		r.relayLapse(news)
 	default:
-		r.takeLapse(g.lapses[news.credential], news)
+		l := g.lapses[news.credential]
+		l.last = nil
+		r.takeLapse(l, news)
 	}
 }
 

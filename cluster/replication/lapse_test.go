@@ -294,3 +294,15 @@ func TestSidecarTellsAndTakesLapses(t *testing.T) {
 		t.Errorf("Term() = %+v, want %+v", got, fullTerm)
 	}
 }
+
+func TestClientThatMovesHereIsNotNew(t *testing.T) {
+	g := newGranter(t)
+	g.newPlayer("jobs", true).die()
+
+	started, moved := g.newPlayer("jobs", true), g.newPlayer("jobs", true)
+	moved.age = LeaseTime
+	started.renew()
+	moved.renew()
+	started.wantTerm("at its start", newTerm)
+	moved.wantTerm("after its move", expiredTerm)
+}

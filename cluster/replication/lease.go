@@ -114,7 +114,8 @@ func (r *Replica) renewAfter(p *peer) time.Duration {
 func (r *Replica) askForLease(p *peer, q *probe) {
 	if l := &r.lease; r.cfg.Client && l.isWanted() {
 		l.renewal.within = r.renewAfter(p)
-		r.queueUintFrame(p, frameRenewal, toMillis(min(l.renewal.within, maxProbeEvery)), toMillis(l.renewal.roundTrip))
+		within, age := min(l.renewal.within, maxProbeEvery), min(r.now.Mono-r.startedAt, LeaseTime)
+		r.queueUintFrame(p, frameRenewal, toMillis(within), toMillis(age), toMillis(l.renewal.roundTrip))
 	}
 	isGranter := r.cfg.Client || p.isVoter
 	if r.lease.isWanted() && isGranter && r.keepsUpWith(p) {

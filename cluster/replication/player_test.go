@@ -25,6 +25,7 @@ type player struct {
 	isHeld   bool
 	isStuck  bool          // it confirms nothing
 	trip     time.Duration // the round trip that a client states
+	age      time.Duration // likewise
 	got      Grant         // with its last renewal
 }
 
@@ -92,7 +93,7 @@ func (p *player) probe() {
 		g.hear(p.session, frameConfirm, uint64(g.ownOrigins[Urgent].Index), g.feed)
 	}
 	g.probes++
-	g.hear(p.session, frameRenewal, toMillis(playEvery), toMillis(p.trip))
+	g.hear(p.session, frameRenewal, toMillis(playEvery), toMillis(p.age), toMillis(p.trip))
 	g.hear(p.session, frameWantLease, g.probes, p.ID)
 	g.hear(p.session, frameProbe, g.probes)
 

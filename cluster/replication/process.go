@@ -144,11 +144,12 @@ func (r *Replica) noteAnswer(e Answered) {
 // renewal is what a client says with each probe.
 type renewal struct {
 	within    time.Duration // it sends the next one within this time
+	age       time.Duration // up to LeaseTime, so that it is not new at each node that it moves to
 	roundTrip time.Duration // its last lease has taken this long, with the records that the answer named
 }
 
 // unstatedRenewal gets a client full leases, because it would not renew short ones in time.
-var unstatedRenewal = renewal{maxProbeEvery, LeaseTime}
+var unstatedRenewal = renewal{within: maxProbeEvery, roundTrip: LeaseTime}
 
 // noteProbe notes the probe of a client that takes leases, and returns its process, or nil.
 func (r *Replica) noteProbe(from *peer) *process {
@@ -157,6 +158,7 @@ func (r *Replica) noteProbe(from *peer) *process {
 	if p != nil {
 		p.arrive(now, from.leaseRequest.id)
 		p.peer, p.address, p.roundTrip = from.id, from.address, from.renewal.roundTrip
+		p.since = min(p.since, now-from.renewal.age)
 	}
 	return p
 }

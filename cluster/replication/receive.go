@@ -122,7 +122,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	case frameLease:
 		r.receiveLease(p, f)
 	case frameRenewal:
-		p.renewal = renewal{f.millisUpTo(maxProbeEvery), f.millisUpTo(LeaseTime)}
+		p.renewal = renewal{f.millisUpTo(maxProbeEvery), f.millisUpTo(LeaseTime), f.millisUpTo(LeaseTime)}
 	case frameTerm:
 		r.receiveTerm(p, f)
 	case frameLapse:

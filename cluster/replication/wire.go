@@ -58,8 +58,8 @@ const (
 	frameApprove      frameType = 39 // ref, sequence number
 	frameHolders      frameType = 40 // quiet (1), n, then n × (name, boot (8)) of the nodes with the sender's lease
 	frameHeld         frameType = 41 // no fields; tells a client that writes are waiting for a lease
-	frameRenewal      frameType = 42 // milliseconds until a client's next probe, and of its round trip; precedes a probe
-	frameTerm         frameType = 43 // probe id, Limit, Term.Length and Grant.Quorum in milliseconds; follows frameLease
+	frameRenewal      frameType = 42 // the struct renewal, in milliseconds; precedes a client's probe
+	frameTerm         frameType = 43 // probe id, Limit, milliseconds of Term.Length and Grant.Quorum; after frameLease
 	frameLapse        frameType = 44 // the fields of the struct lapseNews, in order
 
 	frameUnknown frameType = 45 // this type and all higher ones belong to later versions and are skipped

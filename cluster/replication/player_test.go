@@ -135,7 +135,8 @@ func (p *player) die(others ...*player) {
 
 func (p *player) wantTerm(when string, want Term) {
 	p.g.t.Helper()
-	if p.renew(); p.got.Term != want || p.got.Lease != min(want.Length, p.g.longestGrant()) {
+	p.renew()
+	if p.got.Term != want || p.got.Lease != min(want.Length, p.g.longestGrant()) {
 		p.g.t.Errorf("%s, %s of %q gets %+v, want %+v", when, p.Name, p.Credential, p.got, want)
 	}
 }

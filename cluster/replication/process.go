@@ -102,7 +102,8 @@ func (s *processes) expect(p *process, at time.Duration) {
 }
 
 func (s *processes) reviewBy(at time.Duration) {
-	if at = max(at, s.reviewedAt+lateAfter); s.reviewAt == 0 || at < s.reviewAt {
+	at = max(at, s.reviewedAt+lateAfter)
+	if s.reviewAt == 0 || at < s.reviewAt {
 		s.reviewAt = at
 	}
 }

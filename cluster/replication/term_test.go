@@ -160,7 +160,8 @@ func TestLibraryBehindALimitedSidecar(t *testing.T) {
 			t.Errorf("behind a sidecar with %+v, Quorum = %v, want %v", own, p.got.Quorum, want)
 		}
 		s.pass(LeaseTime)
-		if p.renew(); p.got.Quorum != 0 {
+		p.renew()
+		if p.got.Quorum != 0 {
 			t.Errorf("when its node is silent, Quorum = %v, want 0", p.got.Quorum)
 		}
 	}

@@ -146,7 +146,8 @@ func TestAnswerNamesTheLimit(t *testing.T) {
 	if s.Limit != "new" || s.LeaseMS != 0 || s.QuorumMS < 2500+250 {
 		t.Errorf("answer = %+v, want the limit new, no lease, and 2500 ms after a hold of 250 ms", s)
 	}
-	if s = callSync(f, t, s, ""); s.Limit != "" || s.QuorumMS != 0 {
+	s = callSync(f, t, s, "")
+	if s.Limit != "" || s.QuorumMS != 0 {
 		t.Errorf("answer = %+v, want no limit and no quorum_ms for a call that asks for no lease", s)
 	}
 }

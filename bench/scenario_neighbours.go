@@ -51,14 +51,14 @@ var neighbours = []neighbour{
 	{sickTable, "three Go functions that are frozen between requests", goKind, false, functions},
 	{sickTable, "three Node.js functions that are frozen between requests", nodeLibrary.language, false, functions},
 	{sickTable, "a Node.js worker whose tasks block its loop for 1 s", nodeLibrary.language, false, tasks("block")},
-	{sickTable, "three frozen Go functions, behind HAProxy", goKind, true, functions},
+	{sickTable, "a sidecar that is killed every 5 s", sidecarKind, false, crashLoop},
 	{killsTable, "a deployment in Go", goKind, false, deploy},
 
-	{sickTable, "a sidecar that is killed every 5 s", sidecarKind, false, crashLoop},
 	{sickTable, "a Python process that is killed every 5 s", pythonLibrary.language, false, crashLoop},
 	{sickTable, "forked Python jobs that end with `os._exit`", pythonLibrary.language, false, tasks("fork")},
 	{sickTable, "a `reader` that asks for a lease under a new id twice a second", "", false, neverConfirm(true)},
 	{sickTable, "a `reader` that renews its lease and confirms nothing", "", false, neverConfirm(false)},
+	{sickTable, "three frozen Go functions, behind HAProxy", goKind, true, functions},
 	{sickTable, "a Node.js process that is killed every 5 s, behind HAProxy", nodeLibrary.language, true, crashLoop},
 	{killsTable, "a deployment in Node.js, behind HAProxy", nodeLibrary.language, true, deploy},
 	{distantTable, "a Node.js process with a round trip of 150 ms", nodeLibrary.language, false, stayFar},
@@ -121,7 +121,13 @@ func measureNeighbours(ctx context.Context, r *rig) error {
 
 // measureWave returns the outcomes of the neighbours that have not failed.
 func (r *rig) measureWave(ctx context.Context, wave []neighbour) (outcomes []*outcome, err error) {
-	wave = append([]neighbour{{name: aloneName, act: func(context.Context, *site) error { return nil }}}, wave...)
+	// A balancer has a cost of its own, so its clusters are compared with one that has a balancer too.
+	idle := func(context.Context, *site) error { return nil }
+	baselines := []neighbour{{name: aloneName, act: idle}}
+	if slices.ContainsFunc(wave, func(n neighbour) bool { return n.balanced }) {
+		baselines = append(baselines, neighbour{name: aloneName + ", behind HAProxy", balanced: true, act: idle})
+	}
+	wave = slices.Concat(baselines, wave)
 	all, failures := make([]*outcome, len(wave)), make([]error, len(wave))
 	var wg sync.WaitGroup
 	for i, n := range wave {
@@ -137,8 +143,9 @@ func (r *rig) measureWave(ctx context.Context, wave []neighbour) (outcomes []*ou
 	wg.Wait()
 
 	for i, o := range all {
-		if i > 0 && failures[0] == nil && failures[i] == nil {
-			o.alone = all[0].median()
+		baseline := slices.IndexFunc(baselines, func(n neighbour) bool { return n.balanced == o.balanced })
+		if i >= len(baselines) && failures[baseline] == nil && failures[i] == nil {
+			o.alone = all[baseline].median()
 			outcomes = append(outcomes, o)
 		}
 	}

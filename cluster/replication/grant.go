@@ -37,6 +37,7 @@ const (
 type Library struct {
 	ID                        uint64
 	Name, Credential, Address string // it states its name itself, or has none
+	HadLease                  bool   // of any granter, as it says
 }
 
 type (
@@ -432,6 +433,7 @@ func (r *Replica) judgeMiss(p *peer) {
 	p.miss = miss{}
 	if p.holder != nil && !p.hasConfirmed(m.origin, m.number) {
 		r.noteLapse(p.holder.process)
+		p.holder.process.charge(r.steady(), p.holder.longest-shortLease) // or it could insist on a long lease
 	}
 }
 

@@ -109,6 +109,18 @@ func TestHolderThatNeverConfirmsCostsAShortLease(t *testing.T) {
 	})
 }
 
+func TestClientThatNeverConfirmsCannotKeepALongLease(t *testing.T) {
+	g := newGranter(t)
+	p := g.newPlayer("reader", true)
+	p.isStuck, p.trip = true, LeaseTime
+	p.renew()
+	for range 2 {
+		g.waitBeside(p)
+		g.play(time.Second, p)
+	}
+	p.wantTerm("after two writes", withheldTerm)
+}
+
 // A lease that was lengthened for a while does not prolong the waits for good.
 func TestWaitFollowsALeaseThatShrinks(t *testing.T) {
 	g := newGranter(t)
@@ -295,14 +307,17 @@ func TestSidecarTellsAndTakesLapses(t *testing.T) {
 	}
 }
 
-func TestClientThatMovesHereIsNotNew(t *testing.T) {
-	g := newGranter(t)
-	g.newPlayer("jobs", true).die()
+func TestProcessThatMovesHereIsNotNew(t *testing.T) {
+	forEachPlayer(t, func(t *testing.T, _ *subject, start func(string) *player) {
+		job := start("jobs")
+		job.renew()
+		job.HadLease = true // from this granter, so it is still young
+		job.renew()
+		job.die()
 
-	started, moved := g.newPlayer("jobs", true), g.newPlayer("jobs", true)
-	moved.age = LeaseTime
-	started.renew()
-	moved.renew()
-	started.wantTerm("at its start", newTerm)
-	moved.wantTerm("after its move", expiredTerm)
+		started, moved := start("jobs"), start("jobs")
+		moved.age, moved.HadLease = LeaseTime, true
+		started.wantTerm("at its start", newTerm)
+		moved.wantTerm("after its move", expiredTerm)
+	})
 }

@@ -21,8 +21,8 @@ const (
 
 	// slowFor is how long a granter blames itself after it has been late, or its own lease has waned.
 	slowFor = 2 * LeaseTime
-	// If more than fewLate processes have been late, and they are the majority, their granter is probably overloaded.
-	fewLate = 3
+	// A granter is probably overloaded if more than manyLate processes have been late, or most, and more than fewLate.
+	fewLate, manyLate = 3, 32
 )
 
 // processes has the clients and libraries that have recently asked for a lease.
@@ -31,7 +31,7 @@ type processes struct {
 	byID map[processID]*process
 
 	reviewAt, reviewedAt time.Duration // reviewAt is 0 while nobody is expected
-	atRisk               int           // how many have a lease, and a reason for a short one
+	atRisk, others       int           // how many have a lease, with and without a reason for a short one
 	ownDelay             time.Duration // the longest by which a step has been late, until slowUntil
 	slowUntil            time.Duration
 }
@@ -76,6 +76,10 @@ func (p *process) lapsesAt() (time.Duration, bool) {
 
 func (p *process) debtAt(now time.Duration) time.Duration {
 	return max(0, p.debt-(now-p.chargedAt)/debtDecay)
+}
+
+func (p *process) charge(now, delay time.Duration) {
+	p.debt, p.chargedAt = min(p.debtAt(now)+max(0, delay), maxDebt), now
 }
 
 // get returns a process, or nil if it is new and there is no room.
@@ -125,6 +129,9 @@ func (r *Replica) notePoll(l Library) {
 	}
 	if trip := p.roundTrip + now - p.dueAt; p.dueAt != 0 && trip <= maxUsualTrip+lateAfter { // or else it has paused
 		p.roundTrip = max(0, min(trip, p.roundTrip+lateAfter, maxUsualTrip))
+	}
+	if l.HadLease && p.holder == nil { // it has moved here, and is not young
+		p.since = min(p.since, now-LeaseTime)
 	}
 	p.address, p.polls = l.Address, p.polls+1
 	p.arrive(now, l.ID)
@@ -198,8 +205,7 @@ func (r *Replica) reviewProcess(p *process, from, to time.Duration, excused bool
 		p.dueAt = 0
 		return
 	case !excused:
-		late := max(0, min(to, lateAt+LeaseWait)-max(from, lateAt))
-		p.debt, p.chargedAt = min(p.debtAt(now)+late, maxDebt), now
+		p.charge(now, min(to, lateAt+LeaseWait)-max(from, lateAt))
 		if at, ok := p.lapsesAt(); ok && from < max(at, lateAt) && at <= now {
 			r.noteLapse(p)
 		}
@@ -235,16 +241,19 @@ func (s *processes) mostAreLate(now time.Duration) bool {
 			late, active = late+int(boolByte(p.wasLate)), active+1
 		}
 	}
-	return late > max(fewLate, active/2)
+	return late > min(max(fewLate, active/2), manyLate)
 }
 
 func (r *Replica) countAtRisk() {
-	g, now := &r.grants, r.steady()
-	g.processes.atRisk = 0
-	for _, p := range g.processes.list {
-		hasLease := p.holder != nil && p.isActive(now)
-		if hasLease && (now < g.lapses[p.credential].until || p.debtAt(now) >= shortDebt) {
-			g.processes.atRisk++
+	s, now := &r.grants.processes, r.steady()
+	s.atRisk, s.others = 0, 0
+	for _, p := range s.list {
+		switch {
+		case p.holder == nil, !p.isActive(now):
+		case now < r.grants.lapses[p.credential].until, p.debtAt(now) >= shortDebt:
+			s.atRisk++
+		default:
+			s.others++
 		}
 	}
 }

@@ -255,7 +255,13 @@ func TestNobodyIsChargedWhenMostAreLate(t *testing.T) {
 	for _, tt := range []struct {
 		late, prompt int
 		want         Term
-	}{{fewLate, 0, withheldTerm}, {fewLate + 1, fewLate, fullTerm}, {fewLate + 1, fewLate + 1, withheldTerm}} {
+	}{
+		{fewLate, 0, withheldTerm},
+		{fewLate + 1, fewLate, fullTerm},
+		{fewLate + 1, fewLate + 1, withheldTerm},
+		{manyLate, 3 * manyLate, withheldTerm},
+		{manyLate + 1, 3 * manyLate, fullTerm},
+	} {
 		g := newGranter(t)
 		for range fewLate { // those that are gone do not count
 			gone := g.newLibrary("app")

@@ -9,8 +9,9 @@ const (
 	// shortLease keeps a write under a second, and leaves a healthy holder time for two more tries.
 	shortLease       = 600 * time.Millisecond
 	renewalsPerLease = 3
-	// Short leases get longer with their number, so that they cost a granter at most one renewal in each renewalGap.
-	renewalGap = time.Millisecond
+	// A granter has a budget of renewals a second. A full lease takes about one. Short leases share the rest, which is
+	// at least minRenewals, and so get longer with the number of holders.
+	maxRenewals, minRenewals = 1000, 100
 	// A lease outlasts this many round trips of its holder.
 	tripsPerLease = 4
 
@@ -67,7 +68,7 @@ func (r *Replica) chooseLease(p *process) Term {
 	short := max(
 		shortLease,
 		tripsPerLease*(p.roundTrip+s.ownDelay),
-		time.Duration(s.atRisk)*renewalsPerLease*renewalGap,
+		time.Duration(s.atRisk)*renewalsPerLease*time.Second/time.Duration(max(maxRenewals-s.others, minRenewals)),
 	).Truncate(time.Millisecond)
 
 	term := fullTerm

@@ -17,11 +17,10 @@ func TestLimitsHaveWords(t *testing.T) {
 	}
 }
 
-// Short leases get longer with their number, from the first one on. Other credentials' holders do not count.
+// Short leases get longer with their number, from the first one on.
 func TestRenewalsHaveABudget(t *testing.T) {
 	for n, want := range map[int]Term{200: expiredTerm, 400: {1200 * time.Millisecond, LimitExpired}, 834: fullTerm} {
 		g := newGranter(t)
-		g.newLibrary("other").renew()
 		var p *player
 		for range n {
 			p = g.newLibrary("app")
@@ -31,6 +30,23 @@ func TestRenewalsHaveABudget(t *testing.T) {
 		p.wantTerm("in a crowd", want)
 		g.play(LeaseWait+playEvery, p)
 		p.wantTerm("when the crowd is gone", expiredTerm)
+	}
+}
+
+// A granter that is busy with full leases has little left for short ones, but enough for one sick application.
+func TestFullLeasesTakeFromTheBudget(t *testing.T) {
+	for n, want := range map[int]Term{20: expiredTerm, 40: {1200 * time.Millisecond, LimitExpired}, 84: fullTerm} {
+		g := newGranter(t)
+		for range maxRenewals {
+			g.newLibrary("other").renew()
+		}
+		var p *player
+		for range n {
+			p = g.newLibrary("app")
+			p.renew()
+		}
+		g.takeLapse(lapse{}, lapseNews{credential: "app"})
+		p.wantTerm("in a crowd", want)
 	}
 }
 

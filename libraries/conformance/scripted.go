@@ -40,10 +40,11 @@ type stage struct {
 	moved      chan struct{} // closed and replaced by every change
 	over       chan struct{} // closed when the script has ended
 
-	leases map[string]*lease // by id. The nodes share them, as real ones pass a release on.
-	names  map[string]bool   // the values of Revokd-Name in polls with Revokd-Lease
-	polled time.Time         // when the latest of those polls was answered
-	prompt int               // number of those that have followed such an answer at once
+	leases   map[string]*lease // by id. The nodes share them, as real ones pass a release on.
+	names    map[string]bool   // the values of Revokd-Name in polls with Revokd-Lease
+	hadLease []bool            // whether each of them has had Revokd-Had-Lease
+	polled   time.Time         // when the latest of those polls was answered
+	prompt   int               // number of those that have followed such an answer at once
 }
 
 // held is a response that is computed at once but sent only when the script releases it.

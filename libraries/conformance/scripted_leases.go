@@ -64,6 +64,7 @@ func (n *scriptedNode) grant(r *http.Request, call syncCall) (ms int, wait time.
 
 	n.holder, n.confirmed = l, call.Position
 	n.names[r.Header.Get("Revokd-Name")] = true
+	n.hadLease = append(n.hadLease, r.Header.Get("Revokd-Had-Lease") != "")
 	if time.Since(n.polled) < promptGap {
 		n.prompt++
 	}
@@ -157,13 +158,17 @@ func (s *stage) awaitPrompt() error {
 	})
 }
 
-// expectName returns an error unless all polls with Revokd-Lease have had the same, well-formed name.
+// expectName returns an error unless all polls with Revokd-Lease have had the same, well-formed name, and have
+// come to say that the process has had a lease.
 func (s *stage) expectName() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	names := slices.Sorted(maps.Keys(s.names))
 	if len(names) != 1 || !processName.MatchString(names[0]) {
 		return differs("the polls have Revokd-Name %q, want one HOSTNAME-PID-XXXX", names)
+	}
+	if s.hadLease[0] || !s.hadLease[len(s.hadLease)-1] {
+		return differs("the polls have Revokd-Had-Lease %v, want it only after the first lease", s.hadLease)
 	}
 	return nil
 }

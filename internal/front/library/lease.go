@@ -14,6 +14,8 @@ const (
 	headerLease   = "Revokd-Lease"
 	headerRelease = "Revokd-Release"
 	headerName    = "Revokd-Name"
+	// headerHadLease says that some node has granted it a lease before.
+	headerHadLease = "Revokd-Had-Lease"
 )
 
 const (
@@ -68,6 +70,7 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 	}
 
 	l = lease{granter: feed.Granter(), library: view.Library{ID: id, Address: req.From}, began: time.Now()}
+	l.library.HadLease = req.Header[headerHadLease] != nil
 	if name := req.Header[headerName]; name != nil {
 		l.library.Name = cleanName(name[0])
 	}

@@ -146,6 +146,9 @@ func TestAnswerNamesTheLimit(t *testing.T) {
 	if s.Limit != "new" || s.LeaseMS != 0 || s.QuorumMS < 2500+250 {
 		t.Errorf("answer = %+v, want the limit new, no lease, and 2500 ms after a hold of 250 ms", s)
 	}
+	if s := poll(f, t, s, "Revokd-Lease", "00000000000000ef", "Revokd-Had-Lease", "1"); s.Limit != "expired" {
+		t.Errorf("answer = %+v, want the limit expired for a process that has moved here", s)
+	}
 	s = callSync(f, t, s, "")
 	if s.Limit != "" || s.QuorumMS != 0 {
 		t.Errorf("answer = %+v, want no limit and no quorum_ms for a call that asks for no lease", s)

@@ -17,6 +17,8 @@ export interface LeaseStatus {
 export class Lease {
   /** Whether the follower's polls ask for it. */
   wanted = false;
+  /** Whether any node has granted one, so that the next does not take the process for new. */
+  hadOne = false;
   until = NEVER;
   /** Why the latest answer had a short lease, or none. */
   limit: string | undefined;
@@ -59,6 +61,7 @@ export class Lease {
       this.release();
     } else if (leaseMs > 0) {
       const at = now();
+      this.hadOne = true;
       this.granter = address;
       this.until = later(this.until, add(sent, leaseMs), at);
       this.limit = limit;

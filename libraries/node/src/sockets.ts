@@ -72,7 +72,7 @@ export class Sockets implements Transport {
   }
 
   post(address: Address, post: Post, done: (reply: Reply | Error) => void): () => void {
-    const { path, body, limitMs, cluster, deadline, filter, ifKeyless, lease, release } = post;
+    const { path, body, limitMs, cluster, deadline, filter, ifKeyless, lease, hadLease, release } = post;
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
@@ -83,6 +83,7 @@ export class Sockets implements Transport {
       (filter ? `Revokd-Filter: ${filter}\r\n` : '') +
       (ifKeyless ? `Revokd-Verified-If-Keyless: ${ifKeyless}\r\n` : '') +
       (lease ? `Revokd-Lease: ${lease}\r\nRevokd-Name: ${this.name}\r\n` : '') +
+      (lease && hadLease ? 'Revokd-Had-Lease: 1\r\n' : '') +
       (release ? `Revokd-Release: ${release}\r\n` : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     // The poll may have the only open connection. The node reads this request when it has answered that.

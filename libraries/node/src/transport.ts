@@ -37,6 +37,8 @@ export interface Post {
   readonly reconnects?: boolean;
   /** The header Revokd-Lease. */
   readonly lease?: string | undefined;
+  /** The header Revokd-Had-Lease, which goes with it. */
+  readonly hadLease?: boolean;
   /** The header Revokd-Release. */
   readonly release?: string;
   /** The process may end before a new connection is open. */

@@ -29,6 +29,7 @@ final class Lease {
     private Grant latest = Grant.NONE;
     private long hold = MAX_HOLD;
     private long asked;
+    private boolean hadOne; // so that the next node does not take the process for new
     private boolean closed;
 
     /** What a node has answered to a poll. limit is empty unless the lease is short or withheld. */
@@ -61,6 +62,11 @@ final class Lease {
         return id;
     }
 
+    /** Returns the headers of a poll with this id. */
+    synchronized String headers(String polled) {
+        return "\r\nRevokd-Lease: " + polled + "\r\nRevokd-Name: " + name + (hadOne ? "\r\nRevokd-Had-Lease: 1" : "");
+    }
+
     /** Takes the answer to a poll with this id. memory has its changes already, or is null if it is another run's. */
     synchronized void take(String polled, Nodes.Node node, Answer answer, Memory memory, long sent) {
         if (!polled.equals(id)) {
@@ -72,6 +78,7 @@ final class Lease {
         } else if (memory != null && (answer.lease() > 0 || answer.withholdsLease())) {
             granter = node;
             if (answer.lease() > 0) {
+                hadOne = true;
                 covered = memory;
                 memory.leasedUntil = Math.max(memory.leasedUntil, sent + answer.lease());
             }

@@ -22,7 +22,8 @@ type CheckRequest struct {
 	SharedRead *FreshRead // lets the checks of one call share a fresh read; may be nil
 	Waited     Waited     // that of an earlier result for the same request of a proxy
 	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait     bool       // do not wait for After, nor with Text and without Waited for a quorum
+	NoWait     bool       // do not wait for After
+	Brief      bool       // with Text: wait only briefly for a quorum, and ask no node
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 
 	skipsCache bool // the replica may lack a write, so it cannot clear a cached token

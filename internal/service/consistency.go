@@ -34,8 +34,11 @@ func (r *FreshRead) Each(count int, check func(i int, read *FreshRead)) {
 }
 
 // proxyReadWait limits the wait of a proxy's check. Proxies commonly give up after a second, and then refuse a good
-// token, or on a route that fails open accept any.
-const proxyReadWait = 750 * time.Millisecond
+// token, or on a route that fails open accept any. Such a route has briefReadWait, which suffices for healthy nodes.
+const (
+	proxyReadWait = 750 * time.Millisecond
+	briefReadWait = 100 * time.Millisecond
+)
 
 // awaitStanding waits until the replica has every write that returned before the call, unless req asks for less or for
 // a fresh read. With a lease that takes no time.
@@ -45,8 +48,7 @@ func (c *Checker) awaitStanding(ctx context.Context, req *CheckRequest) view.Sta
 		return view.Current
 	}
 	if !w.done {
-		limit := req.readWait()
-		*w = Waited{done: limit > 0, standing: c.replica.Standing(ctx, limit)}
+		*w = Waited{done: true, standing: c.replica.Standing(ctx, req.readWait())}
 	}
 	return w.standing
 }
@@ -63,8 +65,8 @@ func (req *CheckRequest) readWait() time.Duration {
 	switch {
 	case req.Text.Value == "":
 		return view.MaxReadWait
-	case req.NoWait && !req.Waited.done:
-		return 0
+	case req.Brief:
+		return briefReadWait
 	}
 	return proxyReadWait
 }
@@ -73,7 +75,7 @@ func (req *CheckRequest) readWait() time.Duration {
 func (c *Checker) lookUp(
 	ctx context.Context, req *CheckRequest, claims *revocation.Claims, standing view.Standing,
 ) revocation.Verdict {
-	if standing == view.CatchingUp && req.readWait() > 0 {
+	if standing == view.CatchingUp && !req.Brief {
 		if v, ok := c.replica.CheckAtNode(ctx, req.readWait(), claims, req.Freshness, req.After); ok {
 			return v
 		}

@@ -22,7 +22,7 @@
 //     also rejects it in Authorization. Otherwise it passes unless it is revoked or has expired, because the
 //     application needs it to issue new tokens.
 //   - A token with an unknown verdict gets 503, never 401, because clients discard a token after 401.
-//   - In the mode "open", a check never waits, and a client cannot make the gateway fail open by what it sends.
+//   - In the mode "open", a check hardly waits, and a client cannot make the gateway fail open by what it sends.
 //   - No credential is needed. A validly signed token reveals only its own status.
 //   - A proxy that asks / or a health endpoint by mistake gets 421, and so lets nobody in.
 //   - No body is read. Errors and logs contain no token, no query and no claim value.

@@ -528,13 +528,14 @@ func TestTokensShareWaitForQuorum(t *testing.T) {
 	}
 }
 
-// Without a lease, a check ends before a proxy gives up on it, and at once on a route that fails open.
+// Without a lease, a check ends before a proxy gives up on it, and far sooner on a route that fails open. That
+// route still asks, or a gateway whose lease is withheld would pass revoked tokens beside healthy nodes.
 func TestWaitForLeaseIsShorterThanProxyTimeout(t *testing.T) {
 	f := start(t, Settings{})
 	bearer := "Bearer " + f.mint("alice")
 	f.ask(OpenPath, "Authorization", bearer)
-	if wait := time.Duration(f.leaseWait.Load()); wait != 0 {
-		t.Errorf("%s may wait for %s, want 0", OpenPath, wait)
+	if wait := time.Duration(f.leaseWait.Load()); wait != 100*time.Millisecond {
+		t.Errorf("%s may wait for %s, want 100ms", OpenPath, wait)
 	}
 	f.ask(CheckPath, "Authorization", bearer)
 	if wait := time.Duration(f.leaseWait.Load()); wait <= 0 || wait >= time.Second {

@@ -226,10 +226,9 @@ func (e *evaluation) check(ctx context.Context, text service.Text) (res service.
 	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0, Waited: e.waited}
 	// The application may never read a token outside the named places, so no logout may fail for missing its like.
 	q.Freshness.Synthetic = text.OnlyIfValid
-	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
-	// by making the check wait.
+	// A proxy that fails open lets a request pass on a timeout, so nothing that a client sends may make the check wait.
 	if e.request.mode == modeOpen {
-		q.After, q.NoWait = nil, true
+		q.After, q.Brief = nil, true
 		ctx = canceledCtx
 	}
 	res = e.checker.Check(ctx, q)

@@ -308,8 +308,11 @@ func (r *Replica) HoldPoll(l Library) time.Duration {
 			return left / 2
 		}
 	}
-	if r.offer(holderID{id: l.ID}, r.libraryProcess(l)).Lease > 0 {
+	switch offer := r.offer(holderID{id: l.ID}, r.libraryProcess(l)); {
+	case offer.Lease > 0:
 		return 0
+	case offer.Term.Limit == LimitLate: // a library may back off after a quick answer, and would then stay late
+		return LeaseTime / 2
 	}
 	return RenewEvery
 }

@@ -14,8 +14,8 @@ const (
 	// A debt falls by one part in debtDecay of the time that passes, so a prompt process has a lease within a minute.
 	debtDecay = 50
 	maxDebt   = 4200 * time.Millisecond
-	// maxUsualTrip is the longest round trip that excuses a library.
-	maxUsualTrip = 200 * time.Millisecond
+	// maxUsualTrip is the longest round trip that excuses a library, and with lateAfter reaches any continent.
+	maxUsualTrip = 350 * time.Millisecond
 	// maxProbeEvery is the longest time between two probes of a client.
 	maxProbeEvery = 2 * time.Second
 

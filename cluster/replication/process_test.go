@@ -146,6 +146,7 @@ func TestRoundTripOfALibrary(t *testing.T) {
 		150 * time.Millisecond: expiredTerm,
 		180 * time.Millisecond: {720 * time.Millisecond, LimitExpired},
 		290 * time.Millisecond: {800 * time.Millisecond, LimitExpired},
+		420 * time.Millisecond: {800 * time.Millisecond, LimitExpired},
 		500 * time.Millisecond: withheldTerm,
 	} {
 		g := newGranter(t)
@@ -158,6 +159,18 @@ func TestRoundTripOfALibrary(t *testing.T) {
 		if p.got.Term != want {
 			t.Errorf("with a round trip of %v, the term is %+v, want %+v", trip, p.got.Term, want)
 		}
+	}
+}
+
+// A library of 0.10 backs off if a poll comes back early with nothing new.
+func TestPollOfALateLibraryIsHeld(t *testing.T) {
+	g := newGranter(t)
+	p := g.newLibrary("app")
+	p.pause(LeaseWait)
+	p.pause(LeaseWait)
+	p.wantTerm("after two pauses", withheldTerm)
+	if got := g.HoldPoll(p.Library); got != LeaseTime/2 {
+		t.Errorf("HoldPoll() = %v, want %v", got, LeaseTime/2)
 	}
 }
 

@@ -14,6 +14,8 @@ const (
 	maxRenewals, minRenewals = 1000, 100
 	// A lease outlasts this many round trips of its holder.
 	tripsPerLease = 4
+	// A library's count as at most maxLibraryTrip, because it may only be slow to poll.
+	maxLibraryTrip = 200 * time.Millisecond
 
 	// The debts from which a process gets a short lease, and none. One pause, however long, does not reach the second.
 	shortDebt    = 500 * time.Millisecond
@@ -65,9 +67,13 @@ func (r *Replica) chooseLease(p *process) Term {
 	}
 	s, now := &r.grants.processes, r.steady()
 	lapse, debt := r.grants.lapses[p.credential], p.debtAt(now)
+	trip := p.roundTrip
+	if p.peer == 0 {
+		trip = min(trip, maxLibraryTrip)
+	}
 	short := max(
 		shortLease,
-		tripsPerLease*(p.roundTrip+s.ownDelay),
+		tripsPerLease*(trip+s.ownDelay),
 		time.Duration(s.atRisk)*renewalsPerLease*time.Second/time.Duration(max(maxRenewals-s.others, minRenewals)),
 	).Truncate(time.Millisecond)
 

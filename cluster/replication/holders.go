@@ -51,7 +51,7 @@ func (r *Replica) Followers() (list []Holder) {
 	now := r.steady()
 	for _, p := range r.grants.processes.list {
 		s := p.describe(now)
-		if s.Left > 0 || s.Term.Length == 0 && now < p.askedAt+forgetHolder {
+		if s.Left > 0 || s.Term.Length == 0 && p.isActive(now) {
 			list = append(list, s)
 		}
 	}

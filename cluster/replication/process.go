@@ -21,7 +21,7 @@ const (
 
 	// slowFor is how long a granter blames itself after it has been late, or its own lease has waned.
 	slowFor = 2 * LeaseTime
-	// A granter is probably overloaded if more than manyLate processes have been late, or most, and more than fewLate.
+	// A granter is probably overloaded if more than manyLate processes are late, or most, and more than fewLate.
 	fewLate, manyLate = 3, 32
 )
 
@@ -63,8 +63,8 @@ type process struct {
 // isYoung reports whether the process has not been asking for as long as its first lease could last.
 func (p *process) isYoung() bool { return p.askedAt-p.since < LeaseTime }
 
-// isActive reports whether the process has asked recently.
-func (p *process) isActive(now time.Duration) bool { return now-p.askedAt < LeaseWait }
+// isActive reports whether the process has asked recently. In an overload, that can be several leases ago.
+func (p *process) isActive(now time.Duration) bool { return now-p.askedAt < forgetHolder }
 
 // lapsesAt returns the end of the lease that the process has had since its latest request, if it has not released that.
 func (p *process) lapsesAt() (time.Duration, bool) {
@@ -182,7 +182,7 @@ func (r *Replica) reviewProcesses() {
 		}
 		r.countAtRisk()
 
-		excused := r.isSlow() || s.mostAreLate(now)
+		excused := r.isSlow() || s.manyAreLate(now)
 		for _, p := range s.list {
 			r.reviewProcess(p, from, to, excused)
 		}
@@ -234,14 +234,21 @@ func (r *Replica) leaseWanes() bool {
 	return r.longestGrant() < LeaseTime*2/3
 }
 
-func (s *processes) mostAreLate(now time.Duration) bool {
-	late, active := 0, 0
+// manyAreLate counts those that have not come back yet only towards manyLate, because they may be frozen or gone.
+func (s *processes) manyAreLate(now time.Duration) bool {
+	late, overdue, active := 0, 0, 0
 	for _, p := range s.list {
-		if p.isActive(now) && p.term.Limit != LimitNew {
-			late, active = late+int(boolByte(p.wasLate)), active+1
+		if !p.isActive(now) || p.term.Limit == LimitNew {
+			continue
+		}
+		active++
+		if p.wasLate {
+			late++
+		} else if p.dueAt != 0 && now > p.dueAt+lateAfter {
+			overdue++
 		}
 	}
-	return late > min(max(fewLate, active/2), manyLate)
+	return late > max(fewLate, active/2) || late+overdue > manyLate
 }
 
 func (r *Replica) countAtRisk() {
@@ -262,7 +269,7 @@ func (r *Replica) countAtRisk() {
 func (s *processes) sweep(now time.Duration) {
 	isScarce := len(s.list) > maxHolders/2
 	s.list = slices.DeleteFunc(s.list, func(p *process) bool {
-		isOver := now > p.askedAt+forgetHolder && (isScarce || p.debtAt(now) == 0)
+		isOver := !p.isActive(now) && (isScarce || p.debtAt(now) == 0)
 		if isOver {
 			delete(s.byID, p.processID)
 		}

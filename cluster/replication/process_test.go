@@ -281,7 +281,7 @@ func TestNobodyIsChargedWhenMostAreLate(t *testing.T) {
 			gone.renew()
 			gone.release()
 		}
-		g.pass(LeaseWait)
+		g.pass(forgetHolder)
 
 		var all []*player
 		for range tt.late + tt.prompt {
@@ -294,5 +294,19 @@ func TestNobodyIsChargedWhenMostAreLate(t *testing.T) {
 		if got := all[0].got.Term; got != tt.want {
 			t.Errorf("with %d late and %d prompt, a late one gets %+v, want %+v", tt.late, tt.prompt, got, tt.want)
 		}
+	}
+}
+
+// In an overload the requests do not come at all for a while.
+func TestNobodyIsChargedWhenManyAreOverdue(t *testing.T) {
+	for n, want := range map[int]Term{manyLate: lateTerm, manyLate + 1: fullTerm} {
+		g := newGranter(t)
+		var p *player
+		for range n {
+			p = g.newLibrary("app")
+			p.vanish()
+		}
+		g.play(2 * time.Second)
+		p.wantTerm("after 2 s", want)
 	}
 }

@@ -28,7 +28,7 @@ func TestRenewalsHaveABudget(t *testing.T) {
 		}
 		g.takeLapse(lapse{}, lapseNews{credential: "app"})
 		p.wantTerm("in a crowd", want)
-		g.play(LeaseWait+playEvery, p)
+		g.play(forgetHolder+time.Second, p)
 		p.wantTerm("when the crowd is gone", expiredTerm)
 	}
 }

@@ -332,6 +332,8 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 			if limit != "" {
 				answer["limit"], answer["quorum_ms"] = limit, n.settings["quorum_ms"]
 			}
+		} else if call.Run == n.run && limit != "" {
+			answer["limit"] = limit
 		}
 	}
 	if n.settings["tells_time"] == 1 {

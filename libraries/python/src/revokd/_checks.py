@@ -79,9 +79,14 @@ async def _ask(
     process: Process, driver: Driver, key: Key, after: str, deadline: float, patience: float
 ) -> tuple[Verdict, bool]:
     """Returns a verdict, and whether it is settled: by a quorum, or by evidence of an outage within the patience."""
+    watched = process.settings.follows and process.evidence.inquiring()  # Other calls will notice a recovery.
     if after:
         resting = _clock.now() < process.rest_until
         answer, seat = None if resting else await process.sync(driver, [key], deadline, after), 0
+    elif watched and (remembered := process.recall_in_outage(key)) is not None:
+        verdict, settled = _by_evidence(process, remembered)
+        process.hits += settled
+        return verdict, settled
     elif (remembered := await _recall(process, driver, key, deadline)) is not None:
         return remembered, True
     else:
@@ -99,7 +104,12 @@ async def _ask(
     # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
     unanswered = answer is None or (verdict.cause in OUTAGE and process.settings.max_lag is None)
     remembered = process.recall_in_outage(key) if unanswered and not after else None
-    return verdict if remembered is None else remembered, True
+    return _by_evidence(process, verdict if remembered is None else remembered)
+
+
+def _by_evidence(process: Process, verdict: Verdict) -> tuple[Verdict, bool]:
+    early = verdict is ACTIVE and process.evidence.is_early()
+    return (_unanswered(process), False) if early else (verdict, True)
 
 
 async def _pause(driver: Driver, end: float) -> bool:
@@ -110,11 +120,6 @@ async def _pause(driver: Driver, end: float) -> bool:
 
 async def _recall(process: Process, driver: Driver, key: Key, deadline: float) -> Verdict | None:
     """Returns a remembered verdict that needs no call of its own."""
-    watched = process.settings.follows and process.evidence.inquiring()  # Other calls will notice a recovery.
-    if watched and (verdict := process.recall_in_outage(key)) is not None:
-        process.hits += 1
-        return verdict
-
     # A call that is under way was sent before this check began. So its answer counts only by way of the memory.
     flight = driver.flights.get(key)
     if flight and flight is not driver.boarding and process.recalls():

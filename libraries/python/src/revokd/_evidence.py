@@ -53,6 +53,7 @@ class Evidence:
         self._usual = 0.0  # the most that a lease had left when it arrived, since one last waned
         self._wanes_until = NEVER  # Until then, a quorum may be only the rest of a lease that the nodes cannot renew.
         self._wanted_until = NEVER
+        self._full_lease = NEVER, ""  # when a limited lease would have ended without its limit, and its granter's run
         self._running = False
         self._pid: int | None = getpid()  # gevent's threads live on in a forked child.
 
@@ -61,6 +62,17 @@ class Evidence:
         with self._lock:
             current = _clock.now() - self._asked <= _STILL
             return current and all(node in self._findings for node in self._nodes.tour())
+
+    def is_early(self) -> bool:
+        """With a limited lease, writes return sooner. A fault that a full one would have outlasted must hide none."""
+        return _clock.now() < self._full_lease[0]
+
+    def note_lease(self, answer: Answer, sent: float) -> None:
+        """Takes the answer to a poll for a lease. A node that recalls it or stops names no limit."""
+        if answer.limit:
+            self._full_lease = max(self._full_lease, (sent + answer.full_lease, answer.run))
+        elif answer.lease or answer.run == self._full_lease[1]:
+            self._full_lease = NEVER, ""
 
     def some_node_answers(self) -> bool:
         with self._lock:

@@ -594,3 +594,69 @@ def test_with_sockets_a_short_timeout_is_no_outage_but_a_frozen_node_becomes_one
         fake.open.clear()
         until(lambda: check() == "unknown")
         until(lambda: check() == "active")
+
+
+def limit(wire, lease_ms):
+    """Lets the first node answer a poll with a short lease or none, and waits until a short one is over."""
+    wire.nodes[0].says = {"limit": "late", "lease_ms": lease_ms, "quorum_ms": 2500}
+    wire.poll()
+    wire.sleep(0.75)
+
+
+@pytest.mark.parametrize("lease_ms", [600, 0])
+@pytest.mark.parametrize("fault", ["refused", "no quorum", "not ready"])
+@pytest.mark.parametrize(("timeout", "verdict", "seconds"), [(None, "active", 2.5), (0.25, "unknown", 1)])
+def test_with_a_limit_evidence_counts_when_the_full_lease_would_end(wire, lease_ms, fault, timeout, verdict, seconds):
+    nodes = wire.open(2, timeout=timeout)
+    limit(wire, lease_ms)
+    fail(nodes, fault, fault)
+    assert (wire.check(), wire.running) == (verdict, pytest.approx(seconds, abs=0.06))
+
+
+def test_with_a_limit_a_check_that_waits_is_served_by_a_node_that_returns(wire):
+    (node,) = wire.open()
+    limit(wire, 600)
+    fail([node], "refused")
+    node.verdict, wire.waiting = "revoked", lambda: fail([node], None)
+    assert wire.check() == "revoked"
+
+
+def test_with_a_limit_a_check_beside_an_inquiry_waits_for_no_silent_node(wire):
+    nodes = wire.open()
+    limit(wire, 0)
+    fail(nodes, "refused")
+    wire.poll()
+    wire.evidence.inquire()
+    fail(nodes, "silent")
+    wire.waiting = lambda: time_out(wire, 0, 0)  # as the inquiry keeps the evidence current
+    assert (wire.check(), wire.asked(), wire.running) == ("active", [], pytest.approx(2.5, abs=0.06))
+
+
+@pytest.mark.parametrize(
+    ("says", "verdict"),
+    [
+        ({"recall": True, "lease_ms": 0}, "active"),
+        ({"lease_ms": 0}, "active"),  # The node stops.
+        ({**NO_QUORUM, "limit": "late"}, "unknown"),
+        ({**NO_QUORUM, "run": "another"}, "unknown"),
+    ],
+)
+def test_only_its_granter_ends_the_wait_for_the_full_lease(wire, says, verdict):
+    (node,) = wire.open(timeout=0.25)
+    limit(wire, 600)
+    node.says = says
+    wire.poll()
+    fail([node], "refused")
+    assert wire.check() == verdict
+
+
+def test_a_move_does_not_end_the_wait_for_the_full_lease(wire):
+    nodes = wire.open(2, timeout=0.25)
+    limit(wire, 600)
+    fail(nodes, "refused", None)
+    nodes[1].says = {"lease_ms": 0}
+    for _ in range(3):
+        wire.poll()
+    assert (wire.process.memory.run, wire.check()) == ("run1", "active")
+    fail(nodes, "refused", "refused")
+    assert wire.check() == "unknown"

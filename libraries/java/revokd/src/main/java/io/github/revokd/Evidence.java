@@ -28,6 +28,8 @@ final class Evidence {
     private long refuted = Clock.NEVER; // by the monotonic clock, as deadlines count
     private long usual; // the most that a lease had left when it arrived, since one last waned
     private long wanesUntil = Clock.NEVER; // Until then, a quorum may be only the rest of a lease that is not renewed.
+    private long countsFrom = Clock.NEVER; // when a limited lease would have ended without its limit
+    private String limitedBy = ""; // the run that has said so
 
     private enum Fault { FAILED, NO_QUORUM, SILENT }
 
@@ -38,7 +40,26 @@ final class Evidence {
 
     /** Reports whether every address has failed by itself, has no quorum, or is silent. */
     synchronized boolean holds() {
-        return !hasLapsed() && nodes.tour().stream().allMatch(this::isOut);
+        return untilItCounts() == 0 && !hasLapsed() && nodes.tour().stream().allMatch(this::isOut);
+    }
+
+    /** Returns for how long no evidence holds yet, whatever the addresses do. */
+    synchronized long untilItCounts() {
+        return Math.max(countsFrom - clock.now(), 0);
+    }
+
+    /**
+     * Takes the answer to a poll. With a short lease or none, writes return sooner. A fault that a full lease would
+     * have outlasted must not let them be missed.
+     */
+    synchronized void noteLimit(Answer answer, long sent) {
+        // A node that stops has no withheld lease to recall, and only drops the limit. Another run knows of none.
+        if (answer.recall() || answer.limit().isEmpty() && (answer.lease() > 0 || answer.run().equals(limitedBy))) {
+            countsFrom = Clock.NEVER;
+        } else if (answer.unlimitedLease() > 0) {
+            countsFrom = Math.max(countsFrom, sent + answer.unlimitedLease());
+            limitedBy = answer.run();
+        }
     }
 
     /** Reports whether the evidence holds, and a call would wait for its whole timeout without any answer. */

@@ -11,6 +11,7 @@ final class Tour {
     private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final long STALL = 500; // milliseconds after which a node may have closed a connection in good faith
     private static final long OVERDUE = 300; // milliseconds beyond a poll's wait, after which other nodes are asked
+    private static final long SPARE = 500; // milliseconds for which a check outlasts the time when evidence counts
     private static final long MIN_PAUSE = 25; // milliseconds before a check asks again. They double each time.
     private static final long MAX_PAUSE = 200;
 
@@ -35,9 +36,12 @@ final class Tour {
 
     /** Returns null if no node has answered by the deadline, or after an interrupt. */
     static Answer run(State state, State.Question question, Deadline deadline) {
-        Deadline extended = deadline.plus(state.settings.overtime());
         Tour tour = new Tour(state);
         Answer answer = tour.askEach(question, deadline);
+        Deadline extended = deadline.plus(state.settings.overtime());
+        if (answer == null && state.settings.overtime() > 0) {
+            extended = extended.within(Math.max(extended.left(), state.evidence.untilItCounts() + SPARE));
+        }
         for (long pause = MIN_PAUSE; answer == null; pause = Math.min(2 * pause, MAX_PAUSE)) {
             Deadline limit = tour.behind ? deadline : extended;
             if (question.keys().isEmpty() || !tour.awaitRefutation(limit, pause)) {

@@ -3,6 +3,7 @@ package io.github.revokd;
 import static io.github.revokd.FaultsTest.until;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -491,6 +492,61 @@ class LeaseTest {
         second.verdict = "revoked";
         time.set(2500);
         assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "600, nothing, false", "0, nothing, false", "600, move, false", "600, other run, false",
+        "600, no quorum, false", "600, recall, true", "0, no limit, true", "600, full lease, true"})
+    void afterALimitEvidenceCountsOnceAFullLeaseWouldHaveEnded(int lease, String event, boolean atOnce) {
+        Revokd revokd = build(settings(first, second).follow(false));
+        State state = revokd.own.state;
+        revokd.allow(TOKEN);
+        first.onSync = () -> time.set(100);
+        grant(revokd, lease, "expired");
+        first.says.clear();
+        second.close();
+        // The answer to a release or a probe would end the evidence at some moment.
+        first.onSync = event.equals("move") ? gate::join : () -> first.onSync = gate::join;
+        switch (event) {
+            case "move" -> state.moveTo(state.nodes.tour().get(1));
+            case "other run" -> first.says.put("run", "other");
+            case "no quorum" -> first.says.putAll(Map.of("no_quorum", true, "limit", "expired"));
+            case "no limit" -> first.says.put("lease_ms", 0);
+            case "recall" -> first.says.putAll(Map.of("recall", true, "limit", "expired", "quorum_ms", 2500));
+            case "full lease" -> first.says.put("lease_ms", 2500);
+            default -> { }
+        }
+        if (!first.says.isEmpty()) {
+            poll(revokd);
+        }
+
+        time.set(2499);
+        EvidenceTest.failAll(state);
+        assertEquals(atOnce, state.evidence.holds());
+        time.set(2500);
+        assertTrue(state.evidence.holds());
+    }
+
+    @Test
+    void onlyACheckWithDefaultSettingsWaitsUntilAFullLeaseWouldHaveEnded() {
+        Revokd patient = build(Revokd.builder().url(FaultsTest.url(first)).follow(false));
+        Revokd hasty = build(settings(first).follow(false).timeout(Duration.ofSeconds(2)));
+        first.says.putAll(Map.of("lease_ms", 600, "limit", "expired", "quorum_ms", 25_000));
+        for (Revokd revokd : List.of(patient, hasty)) {
+            until(() -> revokd.check(TOKEN) == Verdict.ACTIVE);
+            poll(revokd);
+        }
+        first.close();
+        time.set(600);
+
+        long calls = patient.own.state.calls.sum();
+        CompletableFuture<Verdict> waiting = patient.checkAsync(TOKEN, null);
+        assertEquals(Verdict.Kind.UNKNOWN, hasty.check(TOKEN).kind());
+        until(() -> patient.own.state.calls.sum() > calls + 8); // which takes longer than its timeout and overtime
+        assertFalse(waiting.isDone());
+        time.set(25_000);
+        assertEquals(Verdict.ACTIVE, waiting.join());
     }
 
     @Test

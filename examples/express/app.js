@@ -91,4 +91,8 @@ app.use(/** @type {express.ErrorRequestHandler} */ ((error, req, res, next) => {
 }));
 
 const server = app.listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
-process.once('SIGTERM', () => server.close(() => revokd.close().then(() => process.exit()))); // or logouts would wait
+process.once('SIGTERM', async () => {
+  await new Promise((done) => { server.close(done); setTimeout(done, 5000); });
+  await revokd.close(); // or logouts would wait
+  process.exit();
+});

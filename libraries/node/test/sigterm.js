@@ -1,6 +1,7 @@
 // What a deployment does to the whole programs of the guides and examples.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { freePort, patient, REFRESH_SECRET, SECRET, start, stop, until } from './cluster.js';
 import { leasingNode } from './leasing.js';
 
@@ -19,6 +20,10 @@ export async function testSigterm(t, file, code, request, prepare = () => {}) {
   const listens = () => fetch(url, { headers: { connection: 'close' } }).then(Boolean, () => false);
   await until('the program', () => (assert.equal(app.exitCode, null, app.log), listens()));
   await prepare(url);
+  // A request that never ends stands for a stream.
+  const endless = connect(PORT, '127.0.0.1').on('error', () => {});
+  t.after(() => endless.destroy());
+  endless.write('GET / HTTP/1.1\r\n');
   assert.equal((await request(url)).status, 200);
   const id = await node.leased();
 

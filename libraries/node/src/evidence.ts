@@ -1,4 +1,4 @@
-import { add, NEVER, now, since, type Time } from './clock.js';
+import { add, later, NEVER, now, since, type Time } from './clock.js';
 import { hasQuorum, type Sync } from './protocol.js';
 import { type Cancel, timer } from './timers.js';
 import type { Address } from './url.js';
@@ -60,11 +60,22 @@ export class Evidence {
   private usualMs = 0;
   /** Until then, a quorum may be only the rest of a lease that the nodes cannot renew. */
   private wanesUntil = NEVER;
+  /** When a full lease would end, while the lease is short or withheld. */
+  private fullUntil = NEVER;
+  /** The run that has last set that time. */
+  private limiter = '';
 
   constructor(private readonly addresses: () => readonly Address[]) {}
 
-  /** Reports whether every address is down, for a check that began at `began`. */
+  /**
+   * Reports whether a check that began at `began` may act on an outage. With a short lease or none, writes return
+   * sooner. A fault that a full lease would have outlasted must not let them be missed.
+   */
   holds(at: Time, began = at): boolean {
+    return this.allDown(at, began) && since(this.fullUntil, at) >= 0;
+  }
+
+  allDown(at: Time, began = at): boolean {
     if (this.down.size === 0 || since(this.asked, at) > GAP_MS) return false;
     return this.addresses().every((address) => since(this.down.get(address) ?? NEVER, began) <= LIFE_MS);
   }
@@ -72,6 +83,16 @@ export class Evidence {
   take(sync: Sync, address: Address): void {
     const isNews = this.down.has(address) || !this.wanes(now());
     if (sync.behind || (hasQuorum(sync) && isNews)) this.end();
+  }
+
+  /** Takes the limit in the answer to a poll for the current lease, from the run that the poll has named. */
+  takeLimit({ run, limit, leaseMs, quorumMs, recall }: Sync, sent: Time): void {
+    if (limit && quorumMs > 0) {
+      this.fullUntil = later(this.fullUntil, add(sent, quorumMs), now());
+      this.limiter = run;
+    }
+    // A node that stops would end a full lease too. It cannot recall a withheld one, but names no limit any more.
+    if (recall || (!limit && (leaseMs > 0 || run === this.limiter))) this.fullUntil = NEVER;
   }
 
   /** Takes the lease in the answer to a poll. If it begins to wane, the caller must ask the other addresses. */

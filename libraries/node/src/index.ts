@@ -34,7 +34,7 @@ export interface RevokdOptions extends Options {
   tls?: SecureContextOptions | undefined;
   /**
    * With false the process holds no lease, so each check asks a node, unless you state `maxLagMs`. Default: true. On
-   * AWS Lambda it is always false.
+   * AWS Lambda the follower takes no lease.
    */
   follower?: boolean | undefined;
 }
@@ -57,7 +57,7 @@ export class Revokd extends Client {
     const name = newName();
     super(new Sockets(findUrl(options.url, options.urlFile), options.tls, name), settings);
     this.name = name;
-    this.follows = !this.frozen && (options.follower ?? true);
+    this.follows = options.follower ?? true;
     const { checker } = this.real;
     checker.lease.onWithheld = (limit) => {
       const why = REASONS.get(limit);
@@ -98,6 +98,6 @@ export class Revokd extends Client {
   }
 
   protected used(): void {
-    if (this.follows) this.follower.hold();
+    if (this.follows) this.follower.hold(this.frozen);
   }
 }

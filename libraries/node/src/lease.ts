@@ -38,6 +38,10 @@ export class Lease {
     return since(this.until, at) < 0;
   }
 
+  hasId(id: string | undefined): boolean {
+    return id !== undefined && id === this.id;
+  }
+
   status(): LeaseStatus {
     const { limit } = this;
     if (this.leftMs === undefined || !this.holds(now())) return { lease: 'none', limit };

@@ -51,7 +51,8 @@ export async function leasingNode(t, run = 'r') {
     const asks = id !== undefined && body.run === node.run;
     if (asks) {
       const renews = node.polls.some((poll) => poll.id === id);
-      node.polls.push({ id, position: body.position, name: request.headers['revokd-name'] });
+      const { 'revokd-name': name, 'revokd-had-lease': hadLease } = request.headers;
+      node.polls.push({ id, position: body.position, name, hadLease });
       if (renews && body.position === node.position && !body.after) await new Promise((answer) => held.add(answer));
     }
     const changed = body.run !== node.run ? [0] : body.position < node.position ? [2] : [];

@@ -72,7 +72,8 @@ function simulatedNode(run) {
     const mode = node.mode === 'healthy' && leftMs() <= 0 ? 'no_quorum' : node.mode;
     const cause = node.verdict === 'active' && { behind: 'unanswered', not_ready: 'not_ready' }[mode];
     const verdict = cause ? { verdict: 'unknown', cause } : { verdict: node.verdict, keep_ms: 300_000, slots: [1] };
-    const grants = mode === 'healthy' && lease && call.run === node.run;
+    const asks = lease && call.run === node.run;
+    const grants = asks && mode === 'healthy';
     if (grants) granted.add(lease);
     return {
       run: node.run,
@@ -83,7 +84,7 @@ function simulatedNode(run) {
       no_quorum: mode === 'behind' || mode === 'no_quorum',
       behind: mode === 'behind',
       lease_ms: grants && grantMs() > 0 ? heldMs + grantMs() : 0,
-      ...(grants && node.limit && { limit: node.limit, quorum_ms: heldMs + leftMs() }),
+      ...(asks && node.limit && { limit: node.limit, quorum_ms: grants ? heldMs + leftMs() : 0 }),
       answers: call.tokens?.map(() => verdict),
       ...node.members,
     };

@@ -55,6 +55,16 @@ test('polls have the name that the status shows, and each client has its own', a
   assert.ok(names.some((other) => other !== name));
 });
 
+test('after the first lease, polls say that the process has had one, also under a new id', async (t) => {
+  const { revokd, node } = await setUp(t);
+  const id = await node.leased();
+  revokd.real.checker.lease.release();
+  node.change();
+  await until('another id', () => node.polls.at(-1).id !== id);
+  const [first, ...later] = node.polls.map((poll) => poll.hadLease);
+  assert.deepEqual([first, ...new Set(later)], [undefined, '1']);
+});
+
 test('a host name that is odd, long or not to be had still gives a name', (t) => {
   const hostname = t.mock.method(os, 'hostname');
   t.after(() => (hostname.mock.restore(), syncBuiltinESMExports()));

@@ -82,6 +82,16 @@ test('on Lambda the process asks for no lease, and says why only in its status',
   }
 });
 
+test('on Lambda the follower still tells a process with maxLagMs of a logout', async (t) => {
+  process.env.AWS_LAMBDA_FUNCTION_NAME = 'api';
+  t.after(() => delete process.env.AWS_LAMBDA_FUNCTION_NAME);
+  const { node, check } = await limited(t, FULL, { maxLagMs: 60_000 });
+  Object.assign(node, { verdict: 'revoked', members: { position: 2, changed: [1] } });
+  await run(1010); // The simulated node holds the poll to its end.
+  assert.equal(await check(), 'revoked');
+  assert.deepEqual(node.calls.filter(({ lease }) => lease), []);
+});
+
 test('under a short lease, every check is answered from memory', async (t) => {
   for (const [shortMs, delayMs] of [[600, 1], [400, 1], [600, 100]]) {
     const { revokd, asked } = await limited(t, { ...SHORT, shortMs, delayMs });
@@ -158,14 +168,61 @@ for (const [name, terms] of Object.entries({ short: SHORT, withheld: WITHHELD })
     }
   });
 
-  test(`with a ${name} lease, silence is evidence only after two seconds`, async (t) => {
+  test(`with a ${name} lease, silence is evidence only when a full lease would have ended`, async (t) => {
     const { node, set, evidence } = await limited(t, terms);
     const { length } = node.calls;
     await run(1000, () => node.calls.length > length);
     set({ mode: 'silent' });
-    await run(1999, () => assert.equal(evidence.holds(now()), false));
-    await run(201); // Each attempt counts in slices of 100 ms.
+    await run(2490, () => assert.equal(evidence.holds(now()), false));
+    await run(10);
     assert.equal(evidence.holds(now()), true);
+  });
+
+  for (const mode of ['refusing', 'no_quorum', 'not_ready']) {
+    test(`with a ${name} lease, a fault that a full lease would outlast hides no logout: ${mode}`, async (t) => {
+      for (const count of [1, 3]) {
+        const { revokd, set } = await limited(t, terms, { count });
+        set({ mode });
+        await run(700);
+        const check = revokd.check(TOKEN);
+        await run(1300);
+        set({ mode: 'healthy', verdict: 'revoked' });
+        const { value, ms } = await timed(check);
+        assert.deepEqual([value.verdict, ms < 100], ['revoked', true]);
+      }
+    });
+  }
+
+  test(`with a ${name} lease, a check waits until a full one would have ended, or is unknown`, async (t) => {
+    for (const [timeoutMs, want, wantMs] of [[undefined, 'active', 1500], [500, 'unknown', 500]]) {
+      const { revokd, node, set } = await limited(t, terms, { timeoutMs });
+      const { length } = node.calls;
+      await run(1000, () => node.calls.length > length);
+      set({ mode: 'refusing' });
+      await run(1000);
+      const { value, ms } = await timed(revokd.check(TOKEN));
+      assert.deepEqual([value.verdict, Math.abs(ms - wantMs) < 100], [want, true], `${ms} ms`);
+    }
+  });
+
+  test(`with a ${name} lease, a move just before an outage neither ends that wait nor costs the cache`, async (t) => {
+    const { revokd, node, set } = await limited(t, terms);
+    node.mode = 'refusing';
+    await run(1000, () => revokd.real.checker.state.run === 'run1');
+    set({ mode: 'refusing' });
+    await run(700);
+    const { value, ms } = await timed(revokd.check(TOKEN));
+    assert.deepEqual([value.verdict, ms > 1000], ['active', true]);
+  });
+
+  test(`with a ${name} lease, a node that stops gracefully delays no check`, async (t) => {
+    const { revokd, set } = await limited(t, terms, { count: 1 });
+    set({ ...FULL, members: { recall: terms === SHORT, lease_ms: 0 } }); // A withheld lease is not recalled.
+    await run(300);
+    set({ mode: 'refusing' });
+    await run(20);
+    const { value, ms } = await timed(revokd.check(TOKEN));
+    assert.deepEqual([value.verdict, ms < 20], ['active', true]);
   });
 
   for (const mode of ['refusing', 'silent', 'no_quorum', 'not_ready']) {

@@ -160,6 +160,9 @@ func (l *leaseLog) collect(core leaseSource, now time.Duration) (news []leaseNew
 	maps.DeleteFunc(l.quietUntil, func(_ leaseNews, until time.Duration) bool { return now >= until })
 
 	for _, lapse := range core.Lapses() {
+		if lapse.Since > time.Minute { // a repetition would read like a new incident
+			continue
+		}
 		n := leaseNews{message: logLapse, credential: lapse.Credential, name: lapse.Name, address: lapse.Address}
 		if n.name == "" && n.address == "" {
 			n.message = logTold

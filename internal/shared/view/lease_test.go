@@ -45,7 +45,7 @@ func TestLeaseLogLimitsWaitsByCredential(t *testing.T) {
 	f.expect(t, 3*time.Minute, expire("noisy"))
 }
 
-// Short leases are logged when they begin, when a holder is known, and every ten minutes while they last.
+// Short leases are logged when they begin, when a holder is known, and every ten minutes while more run out.
 func TestLeaseLogNamesLapses(t *testing.T) {
 	f := &fakeLeases{lapses: []replication.Lapse{{Credential: "web"}}}
 	f.expect(t, 0, leaseNews{message: logTold, credential: "web"})
@@ -55,6 +55,9 @@ func TestLeaseLogNamesLapses(t *testing.T) {
 	f.expect(t, time.Second, named)
 	f.expect(t, 9*time.Minute)
 	f.expect(t, 11*time.Minute, named)
+
+	f.lapses[0].Since = 9 * time.Minute
+	f.expect(t, 22*time.Minute)
 }
 
 // Many credentials at once are all logged, a few at a time, and forgotten afterwards.

@@ -94,7 +94,9 @@ func (r *Replica) receiveLapse(p *peer, f *reader) {
 		r.relayLapse(news)
 	default:
 		l := g.lapses[news.credential]
-		l.last = nil
+		if r.steady() >= l.tellAt { // its lapse is not the recent one
+			l.last = nil
+		}
 		r.takeLapse(l, news)
 	}
 }

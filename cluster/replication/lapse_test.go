@@ -321,3 +321,17 @@ func TestProcessThatMovesHereIsNotNew(t *testing.T) {
 		moved.wantTerm("after its move", expiredTerm)
 	})
 }
+
+// News from elsewhere may be the echo of a lapse here, or come at the same time.
+func TestLapseNamesOnlyARecentHolder(t *testing.T) {
+	g := newGranter(t)
+	node, p := g.joinNode("b"), g.newLibrary("app")
+	p.die()
+	for _, want := range []string{p.Name, ""} {
+		g.receiveLapse(g.peers[node], &reader{b: []byte("\x03app\x00\x00\x00")})
+		if got := g.Lapses(); len(got) != 1 || got[0].Name != want {
+			t.Errorf("Lapses() = %+v, want one with the name %q", got, want)
+		}
+		g.pass(tellEvery)
+	}
+}

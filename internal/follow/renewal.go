@@ -73,10 +73,13 @@ func (l *Link) roundTrip() time.Duration { return min(l.pace.rtt, maxRoundTrip) 
 // isUnproven reports whether the replica should have heard from a quorum by now.
 func (l *Link) isUnproven() bool { return l.now.Unproven > l.usualAge() }
 
+// MayHurry reports whether the link searches sooner for want of a full lease. A large crowd would overload the nodes.
+func (l *Link) MayHurry() bool { return l.now.Term.Limited && l.crowd < largeCrowd }
+
 // owedFor returns for how long the node has owed the renewal of a short lease, or the read that replaces a lease.
 func (l *Link) owedFor() time.Duration {
 	switch t := l.now.Term; {
-	case !t.Limited, l.now.Unproven == 0:
+	case !l.MayHurry(), l.now.Unproven == 0:
 		return 0
 	case t.Length == 0:
 		return l.now.Unread

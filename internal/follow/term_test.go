@@ -39,6 +39,14 @@ func TestShortLeaseMovesInTime(t *testing.T) {
 	}
 }
 
+func TestLargeCrowdDoesNotHurry(t *testing.T) {
+	for clients, want := range map[int]bool{255: true, 256: false} {
+		if got := holdingFor(t, short, clients).MayHurry(); got != want {
+			t.Errorf("with %d clients, MayHurry() = %v, want %v", clients, got, want)
+		}
+	}
+}
+
 // A short hiccup of its node, or any pause of its own, makes the holder of a short lease ask nobody.
 func TestShortLeaseSitsOutHiccup(t *testing.T) {
 	for phase := time.Duration(0); phase < short.RenewEvery; phase += 10 * ms {

@@ -114,7 +114,7 @@ func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	if m.asleep.Load() && m.idle.Load() && m.link.Responsive(mono) && !m.link.Searching() {
 		longest = min(max(m.snap.Load().fresh.Left(now, m.failoverAge), tickInterval), follow.IdleTick)
 	}
-	if m.link.Searching() && m.termLocked().Limited {
+	if m.link.Searching() && m.link.MayHurry() {
 		longest = hurriedTick
 	}
 	if m.gateLeft > 0 && m.snap.Load().gate != nil {

@@ -124,3 +124,15 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 func (c *Caller) Has(roles []pki.Role) bool {
 	return c == nil || slices.ContainsFunc(roles, c.Role.Has)
 }
+
+// LimitedID returns c.ID if c may not revoke every user, and otherwise "". What such a caller says about tokens must
+// not make the writes of others fail. c may be nil.
+func (c *Caller) LimitedID() string {
+	switch {
+	case c == nil:
+		return ""
+	case !c.Admin && !c.Has(Writers):
+		return c.ID
+	}
+	return c.Caller.LimitedID()
+}

@@ -15,7 +15,7 @@ func (n *Node) check(c *revocation.Claims, o view.CheckOptions) (v revocation.Ve
 	n.table.CheckInto(c, n.now.Load(), &v)
 	n.applyStaleness(&v, f, o)
 	if !o.Synthetic {
-		n.sampleCheck(c, &v)
+		n.SampleCheck(c, &v, "")
 	}
 	return v
 }

@@ -36,7 +36,7 @@ func TestNodeThatHasSeenLongTokensNeedsAStatedLifetime(t *testing.T) {
 		if err != nil {
 			t.Fatalf("ParseClaims: %v", err)
 		}
-		first.Saw(claims, 0)
+		first.Saw(claims, 0, "")
 		if err := first.runHousekeeping(t.Context()); err != nil {
 			t.Fatalf("runHousekeeping: %v", err)
 		}

@@ -130,7 +130,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 // generation; the merge then keeps the earlier time.
 func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	if w.node.tokenStats.rotatedKinds.First(r.Claims) {
-		w.node.Saw(r.Claims, revocation.AsRefresh)
+		w.node.Saw(r.Claims, revocation.AsRefresh, (*admission.Caller)(w.writer).LimitedID())
 	}
 
 	// Compare the token's generation with the mark. A stored class of 0 means that the session has no mark yet.

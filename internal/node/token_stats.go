@@ -21,13 +21,12 @@ const (
 // tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
 // from other nodes.
 //
-// Clients report what their tokens look like, and such reports cannot be verified. A limited credential, one that may
-// not revoke every user, must not be able to make the logouts of others fail. So its reports can cause plain warnings
-// for any writer. But a note that says "matches no token", which makes a logout report an error, they can cause only
-// for its own writes.
+// The node cannot verify a replica's report, or the claims that a caller passes. A limited credential, one that may not
+// revoke every user, must not be able to make the writes of others fail. So what it shows can add notes to any write,
+// but can fail or move only its own.
 type tokenStats struct {
-	trusted *revocation.TokenStats // without the reports of limited credentials; only this is stored in the journal
-	all     *revocation.TokenStats // with those reports
+	trusted *revocation.TokenStats // without what limited credentials have shown; only this is stored in the journal
+	all     *revocation.TokenStats // with that
 	// checkedKinds and rotatedKinds have the kinds of tokens that were checked, and rotated, since the last tick. The
 	// first token of each kind is always added to the statistics.
 	checkedKinds, rotatedKinds revocation.Variety
@@ -42,17 +41,23 @@ type reporter struct {
 	stats *revocation.TokenStats
 }
 
-// reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
-// necessary.
+// reportedBy returns what the named limited credential has shown, or s.trusted if name is empty. For a new name it adds
+// an entry, evicting the oldest if necessary.
 func (s *tokenStats) reportedBy(name string) *revocation.TokenStats {
+	if name == "" {
+		return s.trusted
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := reporter{name, revocation.NewTokenStats()}
+	r := reporter{name: name}
 	if i := slices.IndexFunc(s.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
 		r = s.reporters[i]
 		s.reporters = slices.Delete(s.reporters, i, i+1)
 	} else if len(s.reporters) == maxReporters {
 		s.reporters = slices.Delete(s.reporters, 0, 1)
+	}
+	if r.stats == nil {
+		r.stats = revocation.NewTokenStats()
 	}
 	s.reporters = append(s.reporters, r)
 	return r.stats
@@ -70,12 +75,12 @@ func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenSta
 	return by != nil && slices.ContainsFunc(s.reporters, own)
 }
 
-// Saw adds the claims of a token with a valid signature to the node's token statistics, so that it can warn of
-// revocations that would match no real token. Sampled checks do the same.
-func (n *Node) Saw(c *revocation.Claims, use revocation.Use) {
-	policy, now := n.Policy(), n.statsClock()
-	n.tokenStats.trusted.Add(policy, c, use, now)
-	n.tokenStats.all.Add(policy, c, use, now)
+// Saw adds the claims of a token to the node's token statistics, as sampled checks do. limited is as for [Node.Learn],
+// and empty if the node has verified the signature.
+func (n *Node) Saw(c *revocation.Claims, use revocation.Use, limited string) {
+	now := n.statsClock()
+	n.table.Remember(n.tokenStats.reportedBy(limited), c, use, now)
+	n.tokenStats.all.Add(n.Policy(), c, use, now)
 }
 
 // statsClock returns the time of the token statistics in Unix milliseconds: the corrected wall clock, which also dates
@@ -92,27 +97,27 @@ func (n *Node) statsClock() int64 {
 }
 
 // RefreshSurvives reports whether the node has seen refresh tokens that would stay valid if c's session were revoked,
-// because either they or c have no session id, and whether c's login is sure to have one. by may be nil.
-func (n *Node) RefreshSurvives(c *revocation.Claims, by *Writer) (maybe, sure bool) {
-	policy, now := n.Policy(), n.Now()
-	proves := func(s *revocation.TokenStats) bool { return s.RefreshSurvives(policy, c, true, now) }
-	return n.tokenStats.all.RefreshSurvives(policy, c, false, now), n.tokenStats.reliablyShows(by, proves)
+// because either they or c have no session id.
+func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
+	return n.tokenStats.all.RefreshSurvives(n.Policy(), c, n.Now())
 }
 
-// SureMiss says why r, the cutoff for a user, is sure to leave tokens of that user valid, or returns "". by may be nil.
-func (n *Node) SureMiss(r *revocation.Request, by *Writer) (why string) {
+// Witness returns the cause and the cure if a stored write leaves tokens active that it is meant to cover, and
+// otherwise "". by may be nil.
+func (n *Node) Witness(w revocation.Intent, by *Writer) (why string) {
+	w.Request = n.reach(*w.Request)
 	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
-		why = s.SureMiss(n.Policy(), r, n.Now())
+		why = n.table.Witness(s, w, n.Now())
 		return why != ""
 	})
 	return why
 }
 
-// Lead returns how many milliseconds ahead the node puts a cutoff for m, because it has seen that the issuer's clock is
-// fast, or 0. by may be nil.
-func (n *Node) Lead(m revocation.Match, by *Writer) (lead int64) {
+// Lead returns how many milliseconds ahead the node puts the cutoff of r, because it has seen tokens that were dated
+// ahead, or 0. by may be nil.
+func (n *Node) Lead(r *revocation.Request, by *Writer) (lead int64) {
 	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
-		lead = max(lead, s.Lead(n.Policy(), m, n.statsClock()))
+		lead = max(lead, s.Lead(n.Policy(), r, n.statsClock()))
 		return false // ask the writer's own reports too
 	})
 	return lead
@@ -137,13 +142,9 @@ func (n *Node) Report() Report {
 func (n *Node) Learn(r Report, limited string) {
 	policy := n.Policy()
 	now := n.statsClock()
-	to := n.tokenStats.trusted
-	if limited != "" {
-		to = n.tokenStats.reportedBy(limited)
-	}
 	n.tokenStats.all.Merge(policy, r.Seen, now)
 	n.tokenStats.all.Merge(policy, r.Hearsay, now)
-	to.Merge(policy, r.Seen, now)
+	n.tokenStats.reportedBy(limited).Merge(policy, r.Seen, now)
 }
 
 // exchangeReportsLoop exchanges reports on tokens with the connected nodes whenever this node has learned something,

@@ -116,17 +116,17 @@ func (r *checkSampler) refill() {
 	r.budget.Store(min(max(r.budget.Load(), 0)+samplesPerTick, maxSampleBurst))
 }
 
-// sampleCheck adds a check to the sample for dry runs and to the token statistics, unless the sampling budget is used
-// up. In that case it usually costs only two atomic loads of values that rarely change.
-func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
+// SampleCheck adds a check to the sample for dry runs and to the token statistics, unless the sampling budget is used
+// up. In that case it usually costs only two atomic loads of values that rarely change. limited is as for [Node.Saw].
+func (n *Node) SampleCheck(c *revocation.Claims, v *revocation.Verdict, limited string) {
 	r := &n.checkSampler
 	if r.budget.Load() > 0 && r.budget.Add(-1) >= 0 {
 		r.recent.Add(n.Policy(), c, v.Status, n.now.Load())
-		n.Saw(c, 0)
+		n.Saw(c, 0, limited)
 		n.warnIfLockedOut(c, v)
 	} else if n.tokenStats.checkedKinds.First(c) {
 		// The first token of each kind goes into the statistics even without budget. Sampling alone would miss a rare
 		// kind, and the node would then wrongly warn that revocations of such tokens match nothing.
-		n.Saw(c, 0)
+		n.Saw(c, 0, limited)
 	}
 }

@@ -39,8 +39,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	sessionFromToken := r.Token != nil && n.Policy().OneSession(r.Match)
 	note, likelyUnmatched := n.tokenStats.all.Unmatched(n.Policy(), r.Match)
 
-	// A note without likelyUnmatched rests on weak evidence, such as the length of an id. It is shown only for an
-	// import, which is a stream of ids without tokens.
+	// That no token has been seen is only worth a note for an import, which is a stream of ids without tokens.
 	isImport := by != nil && by.Stream && r.Token == nil
 	if !likelyUnmatched && note.Kind != "" && isImport {
 		plan.Notes = append(plan.Notes, note)
@@ -74,39 +73,49 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	return plan, nil
 }
 
-// fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits a cutoff to
-// the tokens seen so far, and changes r accordingly. The times are in Unix milliseconds.
+// fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits r to the tokens
+// seen so far, and changes it accordingly. The times are in Unix milliseconds.
 func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
-	stats, policy := n.tokenStats.trusted, n.Policy()
-	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: stats}
+	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: n.tokenStats.trusted}
 	plan, err := n.table.Plan(*r, opts)
 	if err != nil || plan.AlreadyExpired || r.Action == revocation.Withdraw {
 		return plan, err
 	}
 
-	if main := plan.Main(); main.Class == revocation.ClassIssuedBefore {
-		fitted := *r
-		fitted.Also = slices.Concat(r.Also, stats.SameUser(policy, r))
-		if r.IssuedBefore == 0 { // a cutoff with a time of its own is taken as it is
-			locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, filtered).Sure }
-			if r.Token == nil && !r.Reported && n.tokenStats.reliablyShows(by, locksOut) && locksOut(n.tokenStats.all) {
-				return revocation.Plan{}, ErrLockout
-			}
-			if lead := n.Lead(main.Match, by); lead > 0 {
+	main := plan.Main()
+	if err := n.refuseHarm(r, main, by, filtered); err != nil {
+		return revocation.Plan{}, err
+	}
+	if main.Class != revocation.ClassDeny && main.Class != revocation.ClassBelow {
+		fitted := n.reach(*r)
+		if main.Class == revocation.ClassIssuedBefore && r.IssuedBefore == 0 { // a stated time is taken as it is
+			if lead := n.Lead(&revocation.Request{Match: main.Match, Token: r.Token}, by); lead > 0 {
 				fitted.IssuedBefore = wall + lead
 			}
 		}
 
 		// If the fitted request is refused, as for a stated expiry that is now too early, the notes say what r misses.
 		if fitted.IssuedBefore != r.IssuedBefore || len(fitted.Also) > len(r.Also) {
-			if better, err := n.table.Plan(fitted, opts); err == nil {
-				plan, *r = better, fitted
+			if better, err := n.table.Plan(*fitted, opts); err == nil {
+				plan, *r = better, *fitted
 			}
 		}
 	}
 
-	n.table.ConfineToSub(stats, &plan, filtered)
+	n.table.ConfineToSub(n.tokenStats.trusted, &plan, filtered)
 	return plan, nil
+}
+
+// reach returns r with all matches that it takes to reach its user. These are the same for every verb. Until the node
+// has trusted statistics, it goes by any, because a match too many does less harm than one too few.
+func (n *Node) reach(r revocation.Request) *revocation.Request {
+	stats := n.tokenStats.trusted
+	if !stats.HasSeen(n.Policy(), r.Match) {
+		stats = n.tokenStats.all
+	}
+	isBlocked := func(m revocation.Match) bool { return n.table.IsBlocked(m, n.Now()) }
+	r.Also = slices.Concat(r.Also, stats.SameUser(n.Policy(), &r, isBlocked))
+	return &r
 }
 
 // canDateCutoffs reports whether the wall clock is trusted to say what "now" means in a request.

@@ -10,17 +10,34 @@ import (
 // was issued. Nothing was written.
 var ErrLockout = errors.New("the next login would be refused too: " + revocation.UndatedAdvice(0))
 
-// noMatchNotes returns warnings if the tokens seen so far show that a request matches none: they lack the claim that it
-// names, or its id has lost digits. by may be nil.
-func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocation.Note) {
-	// No warning is due for lifting a rule, or for a request whose ids were taken from an actual token.
-	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
+// refuseHarm returns an error if the tokens seen so far show that r, whose main revocation is given, would reject far
+// more than it means: all users, or the next login. An identity provider is never refused. by may be nil.
+func (n *Node) refuseHarm(r *revocation.Request, main revocation.Revocation, by *Writer, now int64) error {
+	if r.Reported || r.Action == revocation.Unblock {
 		return nil
 	}
 
-	// A note that the request matches no token makes a logout report an error. The statistics in tokenStats.all include
-	// what any client claims to have seen, so a client could lie to make the logouts of others fail. The note is
-	// therefore added only if the trusted statistics, or those that this writer has sent itself, confirm it.
+	policy := n.Policy()
+	shared := func(s *revocation.TokenStats) bool { return s.SharedID(policy, main.Match) != "" }
+	locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, now).Sure }
+	switch claim := n.tokenStats.all.SharedID(policy, main.Match); {
+	case claim != "" && n.tokenStats.reliablyShows(by, shared):
+		return &revocation.FieldError{Field: "sub", Kind: "not_allowed", Limit: "all users' tokens have this id, so " +
+			"nothing was written: start the nodes with --user-claim " + claim + " (user_claim in an issuers file)"}
+	case r.IssuedBefore == 0 && r.Token == nil && locksOut(n.tokenStats.all) && n.tokenStats.reliablyShows(by, locksOut):
+		return ErrLockout
+	}
+	return nil
+}
+
+// noMatchNotes returns warnings if the tokens seen so far show that a request matches none: they lack the claim that it
+// names, or its id has lost digits. by may be nil.
+func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocation.Note) {
+	if r.Token != nil { // the ids were taken from an actual token
+		return nil
+	}
+
+	// A note that the request matches no token fails a write, so it needs reliable evidence.
 	policy := n.Policy()
 	place := revocation.Place{Match: r.Match, Also: r.Also}
 	lacksClaim := func(s *revocation.TokenStats) bool {

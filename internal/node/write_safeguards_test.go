@@ -63,7 +63,7 @@ func TestThresholdWarnsIfTokensLackItsClaim(t *testing.T) {
 	} {
 		n := nodeWithStatedLifetime(t, 0)
 		for _, claims := range c.seen {
-			n.Saw(parseClaimsf(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()), 0)
+			n.Saw(parseClaimsf(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()), 0, "")
 		}
 
 		below := &revocation.Below{Claim: "ver", Value: 2}
@@ -126,10 +126,10 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 	} {
 		n := nodeWithStatedLifetime(t, c.stated)
 		if c.dated {
-			n.Saw(parseClaimsf(t, `{"sub":1,"iat":%d}`, start.Unix()), 0)
+			n.Saw(parseClaimsf(t, `{"sub":1,"iat":%d}`, start.Unix()), 0, "")
 		}
 		for _, left := range c.undated {
-			n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Add(left).Unix()), 0)
+			n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Add(left).Unix()), 0, "")
 		}
 
 		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=1")}, WriteOptions{})
@@ -149,7 +149,7 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 // or a revoked session clears it, and adds the note still_blocked.
 func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
-	n.Saw(parseClaimsf(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()), 0)
+	n.Saw(parseClaimsf(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()), 0, "")
 
 	// The other rules: user 1 is blocked, session s is revoked, user 2 has a version threshold, and the client web has
 	// a cutoff 4 s from now. later is the UsableAfter of that cutoff, and now that of an ordinary one.
@@ -180,7 +180,7 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 // cutoff for everybody always needs does not change that.
 func TestConfirmationDoesNotAllowLockout(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
-	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800), 0) // a token without iat
+	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800), 0, "") // a token without iat
 
 	// An empty request is a cutoff for everybody. Send it once to get its confirmation code.
 	o := WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}}
@@ -348,8 +348,8 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 func TestCutoffIsCarriedOutIfOnlySomeTokensHaveIAT(t *testing.T) {
 	everywhere := revocation.Request{Match: match(t, "sub=1")}
 	mixed := testNode(t, Config{Clock: clocktest.New(start)})
-	mixed.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800), 0)
-	mixed.Saw(parseClaimsf(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800), 0)
+	mixed.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800), 0, "")
+	mixed.Saw(parseClaimsf(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800), 0, "")
 	mustWrite(t, mixed, everywhere)
 }
 
@@ -371,8 +371,8 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 			"a": {OneDate: true}, "b": {OneDate: true, LifetimeWithoutIAT: c.stated},
 		}}
 		n := testNode(t, Config{Clock: clocktest.New(start), Policy: policy})
-		n.Saw(parseClaimsf(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800), 0)
-		n.Saw(parseClaimsf(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800), 0)
+		n.Saw(parseClaimsf(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800), 0, "")
+		n.Saw(parseClaimsf(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800), 0, "")
 
 		r := tryWrite(t, n, revocation.Request{Match: match(t, c.match)}, WriteOptions{})
 		if (r.UsableAfter == 0) != c.locks || (r.Err != nil) != (c.match == "iss=b,sub=1") {
@@ -381,23 +381,18 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 	}
 }
 
-// An import, which is a write in a stream, gets a note if the node has seen no token to compare its ids with, or if
-// they have another length than the generated ids in tokens. Single writes get no such note. A node that knows the
-// tokens only from a peer's report does the same.
-func TestImportWarnsOfUnverifiedOrUnusualIDs(t *testing.T) {
+// An import, which is a write in a stream, gets a note if the node has seen no token to compare its ids with. Single
+// writes get no such note. A node that knows the tokens only from a peer's report does the same.
+func TestImportWarnsOfUnverifiedIDs(t *testing.T) {
 	const id = "65f1c2a9e1b7d4c3a9e21043" // a generated id of 24 hex digits
 	// seen is the sub and jti of a token that the node has seen, and want the kind of the note for an import.
 	for _, c := range []struct{ seen, match, want string }{
 		{seen: "", match: "jti=" + id, want: "no_token_seen"},
-		{seen: id, match: "sub=75f1c2a9e1b7d4c3a9e21044", want: ""}, // another id of the same length
-		{seen: id, match: "sub=ObjectId(" + id + ")", want: "length_not_seen"},
-		{seen: id, match: "jti=shop-" + id, want: "length_not_seen"},
-		{seen: id, match: "sub=" + id[:20], want: "length_not_seen"},
-		{seen: "ann", match: "sub=alexander", want: ""}, // names are not generated, so their length means nothing
+		{seen: id, match: "jti=" + id, want: ""},
 	} {
 		n, peer := nodeWithStatedLifetime(t, 0), nodeWithStatedLifetime(t, 0)
 		if c.seen != "" {
-			n.Saw(parseClaimsf(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()), 0)
+			n.Saw(parseClaimsf(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()), 0, "")
 		}
 		peer.Learn(n.Report(), "")
 

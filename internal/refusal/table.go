@@ -44,8 +44,8 @@ var (
 	ErrAudit         = errors.New("the audit log cannot be written")
 	ErrUnaudited     = errors.New("the call could not be recorded")
 	ErrNoIdentity    = errors.New("no secrets are handed out")
-	ErrVoid          = errors.New("the logout matches no token")
-	ErrIncomplete    = errors.New("the logout may miss tokens")
+	ErrVoid          = errors.New("the write matches no token")
+	ErrIncomplete    = errors.New("the write may miss tokens")
 	ErrNextLogin     = errors.New("a new login does not work yet")
 	ErrSilent        = errors.New("another node does not answer")
 
@@ -119,7 +119,7 @@ var table = []row{
 		"the quota of live revocations of this issuer, or of this grant, is used up; nothing was dropped").retry(30),
 	is(node.ErrLockout, FailedPrecondition, "lockout", "match",
 		"nothing was revoked, because the next login would be refused too").limit(revocation.UndatedAdvice(0)),
-	is(ErrVoid, FailedPrecondition, "void", "who", "the logout was stored, but matches no token"),
+	is(ErrVoid, FailedPrecondition, "void", "who", "the write was stored, but matches no token"),
 	is(ErrIncomplete, FailedPrecondition, "incomplete", "token", "the write was stored, but may miss tokens"),
 	is(ErrNextLogin, FailedPrecondition, "next_login", "",
 		"the logout was stored, but a new login may be rejected too"),

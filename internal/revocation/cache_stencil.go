@@ -54,9 +54,9 @@ func (s filterSource) Stencil(payload string, claims any, wall, now int64) (*tag
 		return nil, err
 	}
 	if issued != nil {
-		m.NewestMS = settings.newestIssue(wall)
+		m.NewestMS = wall + settings.Skew.Milliseconds()
 	} else if settings.LifetimeWithoutIAT > 0 {
-		m.NewestMS = settings.newestIssue(wall) + settings.LifetimeWithoutIAT.Milliseconds()
+		m.NewestMS = wall + (settings.Skew + settings.LifetimeWithoutIAT).Milliseconds()
 	}
 
 	for i := range v.steps {
@@ -81,7 +81,7 @@ func newStencilMaker(payload string, c *Claims) (m *stencilMaker, err error) {
 	switch {
 	case c.chain != nil:
 		return nil, errStencilActors
-	case IsRefresh(c): // see [TokenStats.RefreshSurvives]
+	case IsRefresh(c): // see [Table.Witness]
 		return nil, errStencilRefresh
 	case c.known[placeIssuer].kind > KindString:
 		return nil, errStencilIssuer

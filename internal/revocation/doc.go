@@ -81,7 +81,7 @@
 //
 //	table*        the live records: merging, the snapshot of the shapes, scans and listings
 //	check*        the read path: the algorithm, its shortcuts, the effect of each rule, Explain
-//	plan*         the write path: from a request to the revocations that it stores; dry runs
+//	plan*         the write path: from a request to the revocations that it stores; dry runs; witnesses
 //	parts*        auxiliary records: exemptions, the wildcard index, withdrawals
 //	attachment*   the values of Redis keys
 //	cache*        how long libraries may cache a verdict, the invalidation log, and the source of their filter

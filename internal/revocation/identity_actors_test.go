@@ -353,9 +353,8 @@ func TestHintBlamesActorOnlyIfItIsTheCause(t *testing.T) {
 	}
 }
 
-// A write gets a note if it names a user or client by a claim that no actor has had, because it then misses the tokens
-// in which they act for others.
-func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
+// A write reaches the tokens in which a user acts for others only by an id that the actor has.
+func TestActorsAreFoundByTheIDsThatTheyHave(t *testing.T) {
 	const ann, bob = "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ac"
 	const annAlone = `"sub":"` + ann + `","email":"ann@x.example"`
 	const annWithBob = annAlone + `,"act":{"sub":"` + bob + `"}`
@@ -363,15 +362,15 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 	byMail.Default.UserClaim, byNumber.Default.UserClaim = "email", "uid"
 
 	for _, c := range []struct {
-		policy                Policy
-		token, match          string // the claims of the one token seen, and the match that is revoked
-		wantRevoked, wantNote bool
+		policy       Policy
+		token, match string // the claims of the token, and the match that is revoked
+		wantRevoked  bool
 	}{
-		// The actor Bob has only a UUID in sub. Revoking his e-mail address misses the token, and gets the note.
-		{policy: oneDomainPolicy, token: annWithBob, match: "email=bob@x.example", wantNote: true},
-		{policy: byMail, token: annWithBob, match: "email=bob@x.example", wantNote: true},
+		// The actor Bob has only a UUID in sub. Revoking his e-mail address misses the token.
+		{policy: oneDomainPolicy, token: annWithBob, match: "email=bob@x.example"},
+		{policy: byMail, token: annWithBob, match: "email=bob@x.example"},
 
-		// The actor has the revoked value, so the token is revoked and there is no note.
+		// The actor has the revoked value, so the token is revoked.
 		{policy: byMail, token: annWithBob, match: "sub=" + bob, wantRevoked: true},
 		{
 			policy: byMail, token: annAlone + `,"act":{"sub":"` + bob + `","email":"bob@x.example"}`,
@@ -382,39 +381,22 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 			match: "email=bob@x.example", wantRevoked: true,
 		},
 
-		// There is no note if no token has an actor, or if the claim does not identify a user or client.
+		// Other claims are the token's own.
 		{policy: byMail, token: annAlone, match: "email=bob@x.example"},
 		{
 			policy: byMail, token: annAlone + `,"role":"admin","act":{"sub":"` + bob + `"}`,
 			match: "role=admin", wantRevoked: true,
 		},
 
-		// Users are numbers in uid. An actor whose sub is a number is found; one with a UUID causes the note.
+		// Users are numbers in uid. An actor whose sub is a number is found; one with a UUID is not.
 		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":2}`, match: "uid=2", wantRevoked: true},
-		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2", wantNote: true},
+		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2"},
 	} {
-		// Let the statistics see the token, and confirm whether the write really misses it.
-		table, stats := newTable(t, c.policy), NewTokenStats()
+		table := newTable(t, c.policy)
 		token := claims(t, datedPayload(c.token))
-		stats.Add(table.Policy(), token, 0, t0)
 		applyRequest(t, table, Request{Match: match(t, c.match)}, t0)
 		if v := checkAllWays(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
 			t.Errorf("after revoking %s, Check(%s) = %s, want revoked = %v", c.match, c.token, v.Status, c.wantRevoked)
-		}
-
-		// The note is the same before and after a restart.
-		state, _ := stats.Marshal()
-		restored := NewTokenStats()
-		restored.Unmarshal(state)
-		for _, stats := range []*TokenStats{stats, restored} {
-			note, hasNote := stats.Unmatched(table.Policy(), match(t, c.match))
-			if hasNote != c.wantNote {
-				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note: %v", c.match, c.token, note, c.wantNote)
-			}
-			if hasNote && (note.Kind != NoteActorNotSeen || !strings.Contains(note.Message, "sub")) {
-				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note %s that mentions sub",
-					c.match, c.token, note, NoteActorNotSeen)
-			}
 		}
 	}
 }

@@ -58,8 +58,6 @@ const (
 	// NoteFormNotSeen: a value has a format that the claim has in no token that the node has seen, such as an e-mail
 	// address in place of a number.
 	NoteFormNotSeen = "form_not_seen"
-	// NoteLengthNotSeen: an imported id has a length that its claim has had in no token that the node has seen.
-	NoteLengthNotSeen = "length_not_seen"
 	// NoteNoTokenSeen: the node has seen no token yet, so it cannot tell whether imported ids look right.
 	NoteNoTokenSeen = "no_token_seen"
 	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
@@ -72,9 +70,6 @@ const (
 	NoteOtherIssuer = "other_issuer"
 	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
 	NoteNumberRounded = "number_rounded"
-	// NoteActorNotSeen: the match names a user or client by a claim that the node has seen in no actor (act claim), so
-	// it may miss the tokens in which they act for somebody else.
-	NoteActorNotSeen = "actor_not_seen"
 	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, such as sub and userId, and
 	// the match compares only one of them.
 	NoteSeveralClaims = "several_claims"

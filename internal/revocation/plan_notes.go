@@ -62,11 +62,11 @@ func (t *Table) isBlockedForAllIssuers(m Match, now int64) bool {
 	anyIssuer := Match{
 		claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool { return c.name == "iss" }),
 	}
-	return t.isBlocked(anyIssuer, now)
+	return t.IsBlocked(anyIssuer, now)
 }
 
-// isBlocked reports whether a block of exactly this match is in force.
-func (t *Table) isBlocked(m Match, now int64) bool {
+// IsBlocked reports whether a block of exactly this match is in force.
+func (t *Table) IsBlocked(m Match, now int64) bool {
 	rev := Revocation{Match: m, Shape: Shape{Names: m.Names()}, Class: ClassBlock}
 	block, ok := t.Get(t.Record(rev).Fingerprint, now)
 	return ok && block.Class == ClassBlock && int64(block.ExpiresAt)*1000 >= now

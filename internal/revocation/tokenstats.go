@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"cmp"
 	"encoding/json"
 	"iter"
 	"slices"
@@ -17,11 +18,11 @@ const (
 )
 
 // TokenStats collects statistics of verified tokens: for each issuer of the policy the names of their claims, the
-// format and length of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation
+// format of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation
 // by a claim that no token has would succeed without any effect.
 //
 // A write that may miss its tokens, or may reject the next login, gets a [Note]. TokenStats is only a sample, so it
-// takes more to fail a logout: see tokenstats_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
+// takes more to fail one: see [Table.Witness], [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
 //
 // Methods may be called concurrently.
 type TokenStats struct {
@@ -31,7 +32,9 @@ type TokenStats struct {
 
 	mu         sync.Mutex
 	issuers    map[string]*issuerStats // by [Policy.statsKey]
+	recent     recentTokens            // filled only by [Table.Remember]
 	needsSave  bool                    // there is something new to save since the last Marshal
+	version    uint64                  // see [TokenStats.Version]
 	hasNewKind bool                    // an issuer has gained a further [tokenKind] since the last Marshal
 }
 
@@ -45,20 +48,13 @@ type issuerStats struct {
 	Dated           bool                // some tokens have iat
 	Floats          bool                // some claim was a string holding a float that may have lost digits
 	Undated         time.Duration       // the longest remaining lifetime of a token without iat; 0 if there was none
-	Actors          *issuerStats        // Names and Forms of the parties in the act claim; nil if there were none
 
 	Rounded   bool // some user ids are floats of at least 2^53, which may have lost digits
 	Unrounded bool // some user ids are not such floats
 
-	// Users says which formats of user ids belong to one user, and which to many.
-	Users userFormats `json:",omitzero"`
-	// Lengths has, for each id claim, the set of lengths that its values had, as bits from [lengthBit]. It is indexed
-	// like knownClaims.
-	Lengths [placeTenant + 1]uint64 `json:",omitzero"`
-
-	Kinds []tokenKind `json:",omitempty"` // the kinds of tokens that people use, sorted by Until
-
-	recent recentTokens
+	Users    userStats   `json:",omitzero"`
+	Rounding rounding    `json:",omitzero"`
+	Kinds    []tokenKind `json:",omitempty"` // the kinds of tokens that people use, sorted by Until
 
 	Roles        [len(rolePlaces)]roleStats // the claims that name the user, session, client and tenant
 	UndatedUntil int64                      // by this time the tokens without iat have expired, in Unix milliseconds
@@ -75,38 +71,37 @@ type issuerStats struct {
 // NewTokenStats returns an empty TokenStats.
 func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*issuerStats{}} }
 
-// Use is a set of facts on how a token was presented. It is empty for a check.
+// Use says how a token was presented. It is 0 for a check.
 type Use uint8
 
-// The elements of a [Use].
-const (
-	AsRefresh Use = 1 << iota // as a refresh token, even if its claims do not say that it is one
-	InLogout                  // to be logged out
-)
+// AsRefresh is the use as a refresh token, even if the claims do not say that it is one.
+const AsRefresh Use = 1
 
 // Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
 func (s *TokenStats) Add(p *Policy, c *Claims, use Use, now int64) {
+	s.add(p, c, use, now, func(*issuerStats, tokenKind) {})
+}
+
+// add is [TokenStats.Add]. If c is a person's token, it calls ofKind with s.mu held.
+func (s *TokenStats) add(p *Policy, c *Claims, use Use, now int64, ofKind func(*issuerStats, tokenKind)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if t := s.addClaims(p, c); t != nil {
 		s.recordRoles(t, c)
 		s.recordTimes(t, p, c, now)
-		t.narrowIntegerClaims(func(claim string) bool {
+		s.narrowIntegerClaims(t, func(claim string) bool {
 			_, ok := c.Lookup(claim).Version()
 			return ok
 		})
-		s.recordKind(t, p, c, use, now)
+		if k := s.recordKind(t, p, c, use, now); k.IDs != nil {
+			ofKind(t, k)
+		}
 	}
 
 	// An actor counts for its own issuer, which may differ from that of the token.
 	for _, a := range c.actors() {
-		if t := s.addClaims(p, a.withRoleClaims(p.settings(a.Issuer()))); t != nil {
-			if t.Actors == nil {
-				t.Actors = &issuerStats{}
-			}
-			s.recordNamesAndFormats(t.Actors, a)
-		}
+		s.addClaims(p, a.withRoleClaims(p.settings(a.Issuer())))
 	}
 }
 
@@ -131,28 +126,35 @@ func (s *TokenStats) addClaims(p *Policy, c *Claims) *issuerStats {
 func (s *TokenStats) ensureEntry(name string) *issuerStats {
 	if s.issuers[name] == nil && len(s.issuers) < maxStatsIssuers {
 		s.issuers[strings.Clone(name)] = &issuerStats{}
-		s.needsSave = true
+		s.changedIf(true)
 	}
 	return s.issuers[name]
 }
 
 // setFlag sets *flag if found is true, and marks s as changed if the flag was clear. The caller holds s.mu.
 func (s *TokenStats) setFlag(flag *bool, found bool) {
-	if found && !*flag {
-		*flag = true
+	s.changedIf(found && !*flag)
+	*flag = *flag || found
+}
+
+// changedIf marks s as worth saving and reporting, if changed is true. The caller holds s.mu.
+func (s *TokenStats) changedIf(changed bool) {
+	if changed {
 		s.needsSave = true
+		s.version++
 	}
 }
 
-// addBits adds bits to the bit set *set, and marks s as changed if any was new. The caller holds s.mu.
-func addBits[T idFormat | uint64](s *TokenStats, set *T, bits T) {
-	s.needsSave = s.needsSave || bits&^*set != 0
-	*set |= bits
+// Version returns a number that grows when s learns something that is worth a new report. It is 0 if s is empty.
+func (s *TokenStats) Version() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.version
 }
 
 // recordNamesAndFormats adds the names of c's claims, and the formats of its ids, to t. The caller holds s.mu.
 func (s *TokenStats) recordNamesAndFormats(t *issuerStats, c *Claims) {
-	t.otherNamesValid = true
+	s.setFlag(&t.otherNamesValid, true)
 
 	for i := range c.known[:placeKID] {
 		// Record the name only if the token itself has it. If user_id has stood in for a missing sub, for example, then
@@ -162,7 +164,6 @@ func (s *TokenStats) recordNamesAndFormats(t *issuerStats, c *Claims) {
 		}
 		if i >= placeUser && i <= placeTenant {
 			s.addFormat(t, knownClaims[i], idFormatOf(c.known[i]))
-			addBits(s, &t.Lengths[i], lengthBit(c.known[i]))
 			s.setFlag(&t.Floats, isInexactFloat(c.known[i]))
 		}
 	}
@@ -182,7 +183,7 @@ func (s *TokenStats) addFormat(t *issuerStats, name string, f idFormat) {
 		t.Forms = map[string]idFormat{}
 	}
 	t.Forms[name] |= f
-	s.needsSave = true
+	s.changedIf(true)
 }
 
 // addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. t.otherNames
@@ -197,6 +198,7 @@ func (s *TokenStats) addName(t *issuerStats, name string) {
 	if i, found := slices.BinarySearch(*list, name); !found && len(*list) < maxStatsNames {
 		*list = slices.Insert(*list, i, strings.Clone(name))
 		s.needsSave = s.needsSave || known
+		s.version++
 	}
 }
 
@@ -207,6 +209,12 @@ func (p *Policy) statsKey(issuer string) (name string, ok bool) {
 		return "", true
 	}
 	return p.listedName(issuer)
+}
+
+// entryOf returns the settings of c's issuer, and its entry, which is empty if s has none. The caller holds s.mu.
+func (s *TokenStats) entryOf(p *Policy, c *Claims) (*Settings, *issuerStats) {
+	name, _ := p.statsKey(c.Issuer())
+	return p.settings(c.Issuer()), cmp.Or(s.issuers[name], new(issuerStats))
 }
 
 // entriesFor iterates over the entry of the issuer that m names, or over those of all configured issuers if m has no
@@ -222,6 +230,23 @@ func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *issuerSta
 			}
 		}
 	}
+}
+
+// anyEntry reports whether f is true for the entry of an issuer that m covers.
+func (s *TokenStats) anyEntry(p *Policy, m Match, f func(*issuerStats, *Settings) bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for issuer, t := range s.entriesFor(p, m) {
+		if f(t, p.settings(issuer)) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasSeen reports whether s has seen a token of an issuer that m covers.
+func (s *TokenStats) HasSeen(p *Policy, m Match) bool {
+	return s.anyEntry(p, m, func(*issuerStats, *Settings) bool { return true })
 }
 
 // mayHaveClaim reports whether any token had the claim, or one that stands in for it, as user_id does for sub. If that
@@ -266,6 +291,7 @@ func (s *TokenStats) Unmarshal(b []byte) {
 		if t != nil && s.issuers[name] == nil {
 			t.CutSeen = 0 // drop the warning, because the lifetime may have been raised since
 			s.issuers[name] = t
+			s.version++
 		}
 	}
 }

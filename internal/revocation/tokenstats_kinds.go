@@ -3,30 +3,17 @@ package revocation
 import (
 	"cmp"
 	"fmt"
-	"hash/maphash"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 // A write that matches some tokens of a user can still miss others: those from before the application changed its
 // format, or refresh tokens with fewer claims. So TokenStats also lists the kinds of people's tokens that are in use.
 
-const (
-	// maxTokenKinds limits the kinds of one issuer. A further kind replaces the one that expires first.
-	maxTokenKinds = 32
-	// fastClockEvidenceTTL is for how many milliseconds a token that was issued in the future counts as evidence that
-	// its issuer's clock is fast.
-	fastClockEvidenceTTL = int64(10 * time.Minute / time.Millisecond)
-)
-
-// MaxRounding is how far the iat of a new token may be ahead with a correct clock: some issuers round it up.
-const MaxRounding = time.Second
-
-// newestIssue returns the latest time of issue that does not show a fast clock at now. Both are in Unix milliseconds.
-func (s *Settings) newestIssue(now int64) int64 { return now + (s.Skew + MaxRounding).Milliseconds() }
+// maxTokenKinds limits the kinds of one issuer. A further kind replaces the one that expires first.
+const maxTokenKinds = 32
 
 // tokenKind describes a group of tokens that name their user, session, client and tenant in the same way, so that the
 // same matches find them. Its fields are stored and sent as JSON.
@@ -75,17 +62,16 @@ func (s *Settings) isServiceToken(c *Claims) bool {
 		(hasClaim(scopeClaimPattern, true) || len(c.known[placeJTI].s) >= minRandomIDBytes)
 }
 
-// recordKind records the [tokenKind] of c. It skips expired tokens. Unless c is a refresh token, it also skips tokens
-// of services, and checks that gave only ids instead of a token. The caller holds s.mu.
-func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, now int64) {
-	refresh := use&AsRefresh != 0 || IsRefresh(c)
+// recordKind records the [tokenKind] of c and returns it, or else the zero kind. It skips expired tokens. Unless c is a
+// refresh token, it also skips tokens of services, and checks that gave only ids. The caller holds s.mu.
+func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, now int64) (k tokenKind) {
+	refresh := use == AsRefresh || IsRefresh(c)
 	settings := p.settings(c.Issuer())
 	remaining := settings.lifetimeLeft(c, now)
 	if remaining <= 0 || !refresh && (settings.isServiceToken(c) || *c.knownValue(placeGivenInput) == givenOnlyIDs) {
-		return
+		return k
 	}
 
-	k := tokenKind{User: c.sourceClaim(placeUser), Refresh: refresh}
 	ids := map[string]idFormat{}
 	for role, place := range rolePlaces {
 		for _, name := range [...]string{knownClaims[place], settings.roleClaims()[role]} {
@@ -102,25 +88,32 @@ func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, n
 		}
 	}
 
-	user, session := c.idValue(settings.roleClaims()[0], settings), c.idValue(settings.roleClaims()[1], settings)
-	issued := settings.issuedAt(c)
-	k.holder = maphash.Comparable(idHashSeed, cmp.Or(user, c.known[placeUser], session, c.known[placeJTI]))
-	t.recent.add(settings, c, use, s.addKind(t, k, ids, now+remaining, remaining/8, now), now)
-
 	// Anybody can get a guest's token, so it says nothing about the ids of users, or the clock that dates their logins.
-	id, _ := UserID(c, settings.UserClaim)
-	ofUser := id != "" && !c.isGuest()
-	if ofUser {
-		s.recordUserFormat(&t.Users, user, session)
+	user, _ := UserID(c, settings.UserClaim)
+	issued, guest := settings.issuedAt(c), c.isGuest()
+	k = tokenKind{User: c.sourceClaim(placeUser), Refresh: refresh}
+	holder := c.idText(cmp.Or(c.known[placeUser], c.known[placeSession], c.known[placeJTI]))
+	k.Issuer, k.holder = idTagOf(c.Issuer()), hashID(cmp.Or(user, holder))
+	switch {
+	case guest:
+	case user != "":
+		s.recordUser(t, c, user)
+	case refresh:
+		k.Newest = max(issued, 1) // a token without a time of issue counts as the oldest
 	}
+	k.IDs = s.addKind(t, k, ids, now+remaining, remaining/8, now)
 
-	if issued > settings.newestIssue(now) {
-		k.Ahead, k.Lead = true, issued-now
-		if !ofUser || k.tooFarAhead() && !settings.hasUsableIAT(c) { // without iat, it may just have another lifetime
-			k.kindEvidence = kindEvidence{}
-		}
-		s.addKind(t, k, ids, now+fastClockEvidenceTTL, fastClockEvidenceTTL/8, now)
+	ahead := tokenKind{User: k.User, Refresh: refresh, Ahead: true}
+	if issued <= settings.newestIssue(now) {
+		s.addRounding(t, rounding{max(issued, now) - now, now + roundingTTL, k.Issuer}, settings, now)
+		return k
 	}
+	// A token without iat that is far ahead may just have another lifetime.
+	if user != "" && !guest && (issued-now <= MaxAhead.Milliseconds() || settings.hasUsableIAT(c)) {
+		ahead.kindEvidence = kindEvidence{Lead: issued - now, Newest: issued, Issuer: k.Issuer, holder: k.holder}
+	}
+	s.addKind(t, ahead, ids, now+fastClockTTL, fastClockTTL/8, now)
+	return k
 }
 
 // guestPattern matches the name of a flag, or the value of a claim such as role, that marks the token of a guest.
@@ -165,7 +158,7 @@ func (s *TokenStats) addKind(
 	if held.Until < until {
 		held.Until = until + margin
 		slices.SortStableFunc(t.Kinds, func(a, b tokenKind) int { return cmp.Compare(a.Until, b.Until) })
-		s.needsSave = true
+		s.changedIf(true)
 	}
 	return stored
 }
@@ -219,6 +212,17 @@ func (s *TokenStats) Survivors(p *Policy, r *Request, class Class, now int64) []
 	return []Note{{NoteMayMiss, "tokens of this user may stay valid: " + which}}
 }
 
+// RefreshSurvives reports whether refresh tokens are in use that would stay valid if c's session were revoked, because
+// either they or c have no session id. now is in Unix milliseconds.
+func (s *TokenStats) RefreshSurvives(p *Policy, c *Claims, now int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	settings, t := s.entryOf(p, c)
+	return !settings.isServiceToken(c) && slices.ContainsFunc(t.Kinds, func(k tokenKind) bool {
+		return k.Refresh && k.Until >= now && (!k.hasSession(settings) || !settings.hasSession(c))
+	})
+}
+
 // missedKinds returns a phrase for each kind of token that m and r.Also may miss. If m covers several issuers and
 // matches tokens of some, it leaves out the other issuers, because the user is most likely not theirs. The caller holds
 // s.mu.
@@ -241,7 +245,7 @@ func (s *TokenStats) missedKinds(p *Policy, m Match, r *Request, class Class, no
 				cause = ""
 			}
 			if k.Ahead && class == ClassIssuedBefore && (k.Lead == 0 || r.IssuedBefore < now+k.Lead) {
-				cause = "are dated ahead of a node's or replica's clock (" + fastClockAdvice + ")"
+				cause = "are dated ahead of a node's or replica's clock (" + FastClockAdvice + ")"
 			}
 
 			if cause != "" && k.Refresh {
@@ -268,6 +272,22 @@ func (s *TokenStats) missedKinds(p *Policy, m Match, r *Request, class Class, no
 // hasSession reports whether tokens of kind k have a session id under the settings s.
 func (k *tokenKind) hasSession(s *Settings) bool {
 	return k.hasIDClaim(DefaultSessionClaim) || k.hasIDClaim(s.SessionClaim)
+}
+
+// isLike reports whether the same matches find the tokens of both kinds.
+func (k *tokenKind) isLike(o *tokenKind) bool {
+	return k.Refresh == o.Refresh && maps.Equal(k.IDs, o.IDs)
+}
+
+// mayBeLinks reports whether tokens of kind k take their user from a claim that share links and mail links have too.
+func (k *tokenKind) mayBeLinks() bool { return isRowIDClaim(k.User) || k.User == "email" }
+
+// isRowIDClaim reports whether name is a fallback claim for sub that may as well hold the id of any other thing.
+func isRowIDClaim(name string) bool { return name == "id" || name == "_id" }
+
+// hasKindWithSub reports whether some people's tokens have sub itself.
+func (t *issuerStats) hasKindWithSub() bool {
+	return slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.User == "sub" && k.hasIDClaim("sub") })
 }
 
 // hasIDClaim reports whether a match finds an id under this claim name in tokens of kind k.
@@ -313,7 +333,10 @@ func (t *issuerStats) whyMissed(k *tokenKind, p *Policy, s *Settings, m Match, r
 		case !p.namesUser(m, c.name):
 		case c.name == "sub" && isRowIDClaim(k.User) && p.isForAllOfSub(m) && s.subOnly() && t.hasKindWithSub():
 			return "have " + k.User + " in place of sub (if they are logins, start the nodes without --user-claim sub)"
-		case !idFormatOf(c.value).canOccurIn(k.IDs[c.name]) && t.mayBeSameUser(k.IDs[c.name], r):
+		// A token has its user's id as the issuer writes it, so other formats are other people's, as SAML users are. An
+		// id that was typed may be the wrong one, unless only a single user has had the other format.
+		case !idFormatOf(c.value).canOccurIn(k.IDs[c.name]) &&
+			(r.Token == nil && k.Shared != 0 || len(t.Roles[0].Used) > 1):
 			return fmt.Sprintf("name the user by %s, and this id is %s%s", k.IDs[c.name], idFormatOf(c.value), advice)
 		case c.name == "sub" && slices.Contains(t.Roles[0].Beside, k.User):
 			return "name the user in " + k.User + ", and others by a different id" + advice

@@ -21,8 +21,8 @@ func (s *TokenStats) recordCutShort(t *issuerStats, settings *Settings, age, at 
 	if at < t.CutSeen+cutShortWarningPeriod/2 {
 		return
 	}
-	t.CutAge = age
-	t.CutSeen = at
+	t.CutAge, t.CutSeen = age, at
+	s.version++
 	if text := settings.explainAgeLimit(age); text != "" && s.OnCutShort != nil {
 		s.OnCutShort(text)
 	}

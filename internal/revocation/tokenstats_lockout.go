@@ -154,11 +154,11 @@ func (s *TokenStats) recordTimes(t *issuerStats, p *Policy, c *Claims, now int64
 	// Undated and UndatedUntil grow in steps of at least an eighth of the lifetime, so that s is saved less often.
 	if left > t.Undated+t.Undated/8 {
 		t.Undated = left
-		s.needsSave = true
+		s.changedIf(true)
 	}
 	if until := now + left.Milliseconds(); until > t.UndatedUntil {
 		t.UndatedUntil = until + left.Milliseconds()/8
-		s.needsSave = true
+		s.changedIf(true)
 	}
 }
 
@@ -166,10 +166,12 @@ func (s *TokenStats) recordTimes(t *issuerStats, p *Policy, c *Claims, now int64
 func (p *Policy) statsLifetimeCap() time.Duration { return max(p.Ceiling, MaxCeiling) }
 
 // narrowIntegerClaims removes from t.integerClaims the claims for which isInteger is false. isInteger describes a
-// further token, or all tokens of a report.
-func (t *issuerStats) narrowIntegerClaims(isInteger func(claim string) bool) {
-	if t.integerClaims == nil {
+// further token, or all tokens of a report. The caller holds s.mu.
+func (s *TokenStats) narrowIntegerClaims(t *issuerStats, isInteger func(claim string) bool) {
+	before := t.integerClaims
+	if before == nil {
 		t.integerClaims = append([]string{}, slices.Concat(t.Names, t.otherNames)...)
 	}
 	t.integerClaims = slices.DeleteFunc(t.integerClaims, func(claim string) bool { return !isInteger(claim) })
+	s.changedIf(before == nil || len(t.integerClaims) < len(before))
 }

@@ -164,11 +164,11 @@ func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
 		// The tokens have rounded ids, and the request may have the exact one.
-		if rounded, hasOtherUsers := s.hasRoundedUserIDs(p, m, c.name); rounded {
+		if s.anyEntry(p, m, func(t *issuerStats, s *Settings) bool { return t.Rounded && c.name == s.roleClaims()[0] }) {
 			if isExactFloatText(c.value) {
 				continue
 			}
-			if _, large := largeFloat(c.value); large || !hasOtherUsers {
+			if _, large := largeFloat(c.value); large || !s.anyEntry(p, m, hasUnroundedUsers) {
 				return Note{NoteVoidNumber, "in tokens that this node has seen the user is a floating-point " +
 					"number that may have lost digits, and the value of " + c.name + " is no such number, " +
 					"so this matches none of them. Log out by the token, or pass the number " +
@@ -180,7 +180,7 @@ func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 		lostDigits := isInexactFloat(c.value)
 		if !lostDigits && !looksRounded(c.value) ||
 			!p.namesUserClientOrTenant(c.name) && p.roleOfClaim(m, c.name) < 0 ||
-			s.hasInexactIDs(p, m) {
+			s.anyEntry(p, m, hasInexactIDs) {
 			continue
 		}
 		if lostDigits {
@@ -193,28 +193,6 @@ func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 	return Note{}, false
 }
 
-// hasInexactIDs reports whether tokens of the issuers that m covers have had an id such as "1.23457e+07": a number that
-// was printed as a float, and may have lost digits.
-func (s *TokenStats) hasInexactIDs(p *Policy, m Match) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, t := range s.entriesFor(p, m) {
-		if t.Floats {
-			return true
-		}
-	}
-	return false
-}
+func hasUnroundedUsers(t *issuerStats, _ *Settings) bool { return t.Unrounded }
 
-// hasRoundedUserIDs describes the user ids of the issuers that m covers. rounded is true if name is the user claim of
-// such an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there
-// were user ids of any other kind.
-func (s *TokenStats) hasRoundedUserIDs(p *Policy, m Match, name string) (rounded, others bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for issuer, t := range s.entriesFor(p, m) {
-		rounded = rounded || t.Rounded && name == p.settings(issuer).roleClaims()[0]
-		others = others || t.Unrounded
-	}
-	return rounded, others
-}
+func hasInexactIDs(t *issuerStats, _ *Settings) bool { return t.Floats }

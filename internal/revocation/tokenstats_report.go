@@ -2,7 +2,6 @@ package revocation
 
 import (
 	"encoding/json"
-	"math/bits"
 	"slices"
 	"strings"
 	"unicode"
@@ -16,15 +15,14 @@ const maxReportBytes = 256 << 10
 // fields that [TokenStats.Marshal] does not save.
 type issuerReport struct {
 	issuerStats
-	Actors   *issuerReport `json:",omitempty"`
-	Others   []string      `json:",omitempty"` // the claims that this package does not know
-	Complete bool          `json:",omitempty"` // Others is meaningful: a token has arrived since the start
-	Whole    []string      `json:",omitzero"`  // the claims that had a whole number in every token
-	Now      int64         `json:",omitempty"` // the sender's clock, if a kind of token was dated ahead of it
+	Others   []string `json:",omitempty"` // the claims that this package does not know
+	Complete bool     `json:",omitempty"` // Others is meaningful: a token has arrived since the start
+	Whole    []string `json:",omitzero"`  // the claims that had a whole number in every token
+	Now      int64    `json:",omitempty"` // the sender's clock, if a token was dated ahead of it
 }
 
 // ReportAt encodes s for [TokenStats.Merge] in another process, or returns nil if s is empty. The report has the names
-// of claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no
+// of claims and of configured issuers, the formats of ids, and roughly how long tokens live. It has no
 // value of a claim. now is in Unix milliseconds, by the clock that was passed to [TokenStats.Add].
 func (s *TokenStats) ReportAt(now int64) []byte {
 	s.mu.Lock()
@@ -35,72 +33,13 @@ func (s *TokenStats) ReportAt(now int64) []byte {
 
 	all := make(map[string]*issuerReport, len(s.issuers))
 	for name, t := range s.issuers {
-		all[name] = t.report()
-		if slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.Ahead }) {
+		all[name] = &issuerReport{issuerStats: *t, Others: t.otherNames, Complete: t.otherNamesValid, Whole: t.integerClaims}
+		if t.Rounding.Lead != 0 || slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.Ahead }) {
 			all[name].Now = now
 		}
 	}
 	b, _ := json.Marshal(all) // cannot fail for these types
 	return b
-}
-
-// report returns the wire form of t, which may be nil.
-func (t *issuerStats) report() *issuerReport {
-	if t == nil {
-		return nil
-	}
-	return &issuerReport{
-		issuerStats: *t,
-		Actors:      t.Actors.report(),
-		Others:      t.otherNames,
-		Complete:    t.otherNamesValid,
-		Whole:       t.integerClaims,
-	}
-}
-
-// Version returns a number that changes when s learns something that is worth a new report. It is 0 if s is empty.
-func (s *TokenStats) Version() (v uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, t := range s.issuers {
-		v += t.version()
-	}
-	return v
-}
-
-// version returns t's share of [TokenStats.Version]. It sums quantities that only grow, so any change alters the sum.
-func (t *issuerStats) version() uint64 {
-	if t == nil {
-		return 0
-	}
-
-	n := 1 + len(t.Names) + len(t.otherNames) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
-	if t.integerClaims != nil {
-		n += 1 + 2*maxStatsNames - len(t.integerClaims) // this list only shrinks
-	}
-	for _, set := range [...]bool{t.otherNamesValid, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
-		if set {
-			n++
-		}
-	}
-	for _, f := range t.Forms {
-		n += int(f)
-	}
-	for _, lengths := range t.Lengths {
-		n += bits.OnesCount64(lengths)
-	}
-	for _, r := range t.Roles {
-		n += len(r.Used) + len(r.Beside)
-		if r.Named {
-			n++
-		}
-	}
-
-	var until uint64
-	for _, k := range t.Kinds {
-		until += uint64(k.Until + k.Shared)
-	}
-	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
 // Merge adds to s the result of [TokenStats.ReportAt] in another process. A repeated report changes nothing, so nodes
@@ -125,17 +64,15 @@ func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
+		s.addUsers(&t.Users, &r.Users)
+		r.Rounding.Lead += r.Now - now // the sender's clock may be the wrong one
+		s.addRounding(t, r.Rounding, p.settings(name), now)
 		s.mergeKinds(t, r, p.settings(name), now)
 		s.mergeTimes(t, r, p, name, now)
 		if r.Whole != nil {
-			t.narrowIntegerClaims(func(name string) bool { return slices.Contains(r.Whole, name) })
+			s.narrowIntegerClaims(t, func(name string) bool { return slices.Contains(r.Whole, name) })
 		}
-		if r.Actors != nil {
-			if t.Actors == nil {
-				t.Actors = &issuerStats{}
-			}
-			s.mergeNames(t.Actors, r.Actors)
-		}
+
 	}
 }
 
@@ -144,9 +81,9 @@ func isPrintableName(name string) bool {
 	return name != "" && len(name) <= MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-// mergeNames adds the claim names of a report to t, with the formats and lengths of its ids. The caller holds s.mu.
+// mergeNames adds the claim names of a report to t, with the formats of its ids. The caller holds s.mu.
 func (s *TokenStats) mergeNames(t *issuerStats, r *issuerReport) {
-	t.otherNamesValid = t.otherNamesValid || r.Complete
+	s.setFlag(&t.otherNamesValid, r.Complete)
 	s.setFlag(&t.Floats, r.Floats)
 	s.setFlag(&t.Rounded, r.Rounded)
 	s.setFlag(&t.Unrounded, r.Unrounded)
@@ -158,12 +95,7 @@ func (s *TokenStats) mergeNames(t *issuerStats, r *issuerReport) {
 	}
 	for name := range idClaimWords {
 		s.addFormat(t, name, r.Forms[name]&allFormats)
-		addBits(s, &t.Lengths[knownIndex(name)], r.Lengths[knownIndex(name)])
 	}
-
-	addBits(s, &t.Users.Any, r.Users.Any&allFormats)
-	addBits(s, &t.Users.Many, r.Users.Many&allFormats)
-	addBits(s, &t.Users.Switched, r.Users.Switched&allFormats)
 }
 
 // mergeRoles adds to t the claims that, according to a report, name the user, session, client and tenant. It takes only
@@ -191,12 +123,10 @@ func (s *TokenStats) mergeTimes(t *issuerStats, r *issuerReport, p *Policy, issu
 	}
 
 	s.setFlag(&t.Dated, r.Dated)
-	if left := min(r.Undated, longest); left > t.Undated {
-		t.Undated = left
-		s.needsSave = true
-	}
+	s.changedIf(min(r.Undated, longest) > t.Undated)
+	t.Undated = max(t.Undated, min(r.Undated, longest))
 	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*longest.Milliseconds() {
 		t.UndatedUntil = until
-		s.needsSave = true
+		s.changedIf(true)
 	}
 }

@@ -149,9 +149,6 @@ func TestMergeDistrustsReports(t *testing.T) {
 		if len(a.integerClaims) > 2*maxStatsNames {
 			t.Errorf("TokenStats has %d integer claims, want at most %d", len(a.integerClaims), 2*maxStatsNames)
 		}
-		if len(a.Actors.otherNames) != maxStatsNames {
-			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.otherNames), maxStatsNames)
-		}
 	})
 	t.Run("names with a newline are ignored", func(t *testing.T) {
 		if strings.Contains(strings.Join(a.otherNames, ""), "\n") {
@@ -169,11 +166,6 @@ func TestMergeDistrustsReports(t *testing.T) {
 	t.Run("an absurd lifetime is capped", func(t *testing.T) {
 		if a.Undated > MaxCeiling {
 			t.Errorf("Undated = %s, want at most %s", a.Undated, MaxCeiling)
-		}
-	})
-	t.Run("actors of actors are ignored", func(t *testing.T) {
-		if a.Actors.Actors != nil {
-			t.Errorf("the actors have the actors %+v, want nil", a.Actors.Actors)
 		}
 	})
 }
@@ -212,13 +204,10 @@ func TestSamplerCatchesARareKindOfToken(t *testing.T) {
 	s.Drain(stats, reportPolicy(t, Policy{Together: true}), reportNow)
 
 	got := stats.issuers[""] // with Together, all tokens count for the issuer ""
-	for _, name := range []string{"scope", "tenant_id", "a"} {
+	for _, name := range []string{"scope", "client_id", "tenant_id", "a"} {
 		if !got.mayHaveClaim(name) {
 			t.Errorf("the claim %q is unknown after Drain, want it seen: %s", name, stats.Report())
 		}
-	}
-	if got.Actors == nil {
-		t.Error("Actors after Drain = nil, want the actor of the common token")
 	}
 }
 

@@ -18,7 +18,7 @@ type roleStats struct {
 func (s *TokenStats) insertSorted(list *[]string, name string) {
 	if i, found := slices.BinarySearch(*list, name); !found {
 		*list = slices.Insert(*list, i, strings.Clone(name))
-		s.needsSave = true
+		s.changedIf(true)
 	}
 }
 
@@ -57,12 +57,10 @@ var roleWords = [4]string{"user", "session", "client", "tenant"}
 
 // Several returns a warning if r names a user, session, client or tenant, and the tokens have several claims that could
 // hold that id, such as sub and uid. It says which claim is matched, and how to match the others.
-//
-// If r was made from a token, its id cannot have been meant for another claim. Such a request gets the warning only if
-// its sub looks like a constant that all users share, such as "login".
+// If r was made from a token, its id cannot have been meant for another claim.
 func (s *TokenStats) Several(p *Policy, r *Request) (Note, bool) {
 	m := r.Match
-	if slices.ContainsFunc(m.claims, func(c claim) bool { return isTokenIDClaim(c.name) }) {
+	if r.Token != nil || slices.ContainsFunc(m.claims, func(c claim) bool { return isTokenIDClaim(c.name) }) {
 		return Note{}, false
 	}
 
@@ -88,13 +86,7 @@ func (s *TokenStats) Several(p *Policy, r *Request) (Note, bool) {
 		messages = append(messages, text)
 	}
 
-	note, ok := Note{NoteSeveralClaims, strings.Join(messages, "; ")}, len(messages) > 0
-	if r.Token == nil {
-		return note, ok
-	}
-	user, _ := m.Get("sub")
-	note.Message = "sub looks like a constant, so this may hit all users: " + note.Message
-	return note, ok && constantSubjectPattern.MatchString(user.s)
+	return Note{NoteSeveralClaims, strings.Join(messages, "; ")}, len(messages) > 0
 }
 
 // claimsForRole returns the claims with which m's user, session, client or tenant is compared, and the other claims in
@@ -122,23 +114,16 @@ func (s *TokenStats) claimsForRole(p *Policy, m Match, role int) (matched, other
 	return matched, slices.Compact(others)
 }
 
-var (
-	// profileClaimPattern matches the names of claims from a user's profile, which are rarely the id that an
-	// application uses.
-	profileClaimPattern = regexp.MustCompile(`(?i)(?:email|upn|name)$`)
-	// constantSubjectPattern matches what applications put into sub in place of a user, such as "login" or
-	// "JWTServiceAccessToken".
-	constantSubjectPattern = regexp.MustCompile(
-		`(?i)^[a-z _-]*(?:login|access|auth|token|user|subject|jwt|api)[a-z _-]*$`)
-)
+// profileClaimPattern matches the names of claims from a user's profile, which are rarely the id that an application
+// uses.
+var profileClaimPattern = regexp.MustCompile(`(?i)(?:email|upn|name)$`)
 
 // idMayBelongTo reports whether a caller who passed id may have meant it as the value of one of the claims in names. A
 // profile claim such as email is ruled out if its values have another format than id.
 func (t *issuerStats) idMayBelongTo(names []string, id Value) bool {
 	return slices.ContainsFunc(names, func(name string) bool {
 		fits := func(k tokenKind) bool { return k.hasIDClaim(name) && idFormatOf(id).canOccurIn(k.IDs[name]) }
-		return !profileClaimPattern.MatchString(name) || len(t.Kinds) == 0 || slices.ContainsFunc(t.Kinds, fits) ||
-			constantSubjectPattern.MatchString(id.s)
+		return !profileClaimPattern.MatchString(name) || len(t.Kinds) == 0 || slices.ContainsFunc(t.Kinds, fits)
 	})
 }
 

@@ -30,11 +30,6 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 			byID:   true,
 		},
 		{
-			name:    "eve's session has had both formats, so bob's may have too",
-			tokens:  bob + eve + `"sub":5,"sid":"e"`,
-			byToken: true, byID: true,
-		},
-		{
 			name:    "a numeric id in another claim may be bob's",
 			tokens:  bob + ` "user_id":5`,
 			byToken: true, byID: true,
@@ -59,20 +54,5 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-// A replica of release 0.5 does not report how many users have a format. The node must then warn, instead of taking the
-// format for that of a single user.
-func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
-	p := newTable(t, Policy{Together: true}).Policy()
-	stats, node := NewTokenStats(), NewTokenStats()
-	stats.Add(p, claims(t, datedPayload(`"sub":5`)), 0, t0)
-	stats.issuers[""].Users = userFormats{} // release 0.5 does not have this field
-	node.Merge(p, stats.Report(), t0)
-
-	// The tokens have had a number, and this id is a name.
-	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {
-		t.Error("Survivors = nil; want a note")
 	}
 }

@@ -16,9 +16,9 @@ var reasonsToLogOut = []revocation.Reason{
 	revocation.ReasonUserDeleted,
 }
 
-// WriteOne is [Writer.Write] for a single request, whose refusal it returns as the error. With a block for one of
-// reasonsToLogOut it also writes a cutoff. If that is refused, or would reject later logins, the block is stored alone,
-// and the error matches [refusal.ErrIncomplete].
+// WriteOne is [Writer.Write] for a single request, whose refusal or [Writer.outcome] it returns as the error. With a
+// block for one of reasonsToLogOut it also writes a cutoff. If that is refused, or would reject later logins, the block
+// is stored alone, and the error matches [refusal.ErrIncomplete].
 func (w *Writer) WriteOne(ctx context.Context, by Call, req WriteRequest, opts Options) (Result, Receipt, error) {
 	requests := []WriteRequest{req}
 	var logoutErr error
@@ -38,8 +38,11 @@ func (w *Writer) WriteOne(ctx context.Context, by Call, req WriteRequest, opts O
 		}
 	}
 
-	results, receipt, err := w.Write(ctx, by, requests, opts)
-	err = cmp.Or(err, results[0].Err)
+	j := w.write(ctx, by, requests, opts)
+	results, receipt, err := j.results, j.receipt, cmp.Or(j.err, j.results[0].Err)
+	if err == nil {
+		err = refusal.Verbose(w.outcome(intentOf(by.Caller, &req, &j.main), &j.main, results[:1]))
+	}
 	logoutErr = cmp.Or(logoutErr, results[len(results)-1].Err)
 	if err == nil && logoutErr != nil {
 		cause := refusal.Of(logoutErr)

@@ -87,7 +87,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		c.reportSample(&req, &res)
 	} else if req.IDs == nil && res.Err == nil {
 		didFreshRead, caughtUp := c.freshRead(ctx, &req)
-		res.Verdict = c.lookUp(ctx, &req, res.claims, standing)
+		res.Verdict = c.lookUpAndSample(ctx, &req, &res, standing)
 		if req.Text.OnlyIfValid && exceedsLifetime(&res.Verdict) {
 			res.Verdict, res.Err = c.ignoreIfUpToDate(ctx, req, res.claims, standing)
 		}

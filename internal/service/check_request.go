@@ -1,6 +1,7 @@
 package service
 
 import (
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -14,6 +15,7 @@ type CheckRequest struct {
 	Text        Text               // a header or cookie that may contain the token
 	Token       string             // the raw token; may have quotes, spaces or an auth scheme around it
 	Verified    bool               // with Token: the caller says that it has verified it
+	Caller      *access.Caller     // who vouches for Claims, or for Verified; nil if that needs no credential
 	// Message is the protocol's request message that Claims came from. It is only passed on to [Checker.OnSample], and
 	// may be nil.
 	Message any

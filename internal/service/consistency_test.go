@@ -72,16 +72,16 @@ func TestSyncAnswersFromMemoryOnlyInOutage(t *testing.T) {
 		"no node answers": {view.CatchingUp, revocation.Unknown, outcome{Unknown, false, true, true, 2}},
 	} {
 		r, c := newUnleased(t, test.standing, test.atNode)
-		s := c.Sync(t.Context(), Cursor{}, nil, []VerifiedToken{token, token})
+		s := c.Sync(t.Context(), nil, Cursor{}, nil, []VerifiedToken{token, token})
 		last := s.Results[1]
 		got := outcome{last.Status, last.Validity.For != 0, s.NoQuorum, s.Behind, r.asked.Load()}
 		if got != test.want {
 			t.Errorf("%s: Sync = %+v, want %+v", name, got, test.want)
 		}
-		if poll := c.Sync(t.Context(), s.Cursor, nil, nil); poll.Behind == test.standing.Answers() {
+		if poll := c.Sync(t.Context(), nil, s.Cursor, nil, nil); poll.Behind == test.standing.Answers() {
 			t.Errorf("%s: a poll has Behind = %t", name, poll.Behind)
 		}
-		next := c.Sync(t.Context(), s.Cursor, nil, []VerifiedToken{token})
+		next := c.Sync(t.Context(), nil, s.Cursor, nil, []VerifiedToken{token})
 		if keeps := len(next.ChangedSlots) == 0; keeps != test.standing.Answers() {
 			t.Errorf("%s: the changes are %v; want all verdicts void unless memory may answer", name, next.ChangedSlots)
 		}

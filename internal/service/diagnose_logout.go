@@ -65,7 +65,7 @@ func (w *Writer) tryLogout(
 	// From here on w writes to the sandbox, which first learns what the tokens look like.
 	w = &Writer{cfg: w.cfg, checker: w.checker, node: sandbox.Node}
 	for _, t := range tokens {
-		w.node.Saw(t.claims, useOf(t.Refresh))
+		w.node.Saw(t.claims, useOf(t.Refresh), "")
 	}
 
 	// Plan and write the logout as [Writer.Logout] does.
@@ -75,15 +75,17 @@ func (w *Writer) tryLogout(
 	}
 	plan := w.planLogout(ctx, by, &logout)
 	results := make([]Result, len(plan.requests))
+	resolved := make([]revocation.Request, len(results))
 	for i := range results {
-		r, err := w.Resolve(ctx, by, &plan.requests[i])
+		resolved[i], err = w.Resolve(ctx, by, &plan.requests[i])
 		if err == nil {
-			results[i], err = sandbox.Write(r, writerIdentity(by, false))
+			results[i], err = sandbox.Write(resolved[i], writerIdentity(by, false))
 		}
 		results[i].Err = err
 	}
 	result := plan.mergeResults(results)
-	failure := w.logoutError(ctx, plan, results, Options{})
+	plan.login = nil // its refresh token is checked below, with better advice
+	failure := cmp.Or(w.outcome(&plan.intent, &resolved[0], results), lockoutError(&results[0], Options{}))
 
 	out := DiagnosedLogout{Name: kind.name, Fails: failure != nil}
 	if result.Rule.Shape != nil {
@@ -142,10 +144,8 @@ func (w *Writer) tryLogout(
 		if n.Kind == revocation.NoteMayMiss && kind.byUserID {
 			continue // the logout everywhere with the same user's token has already reported what it can miss
 		}
-		// NoteSeveralClaims is normal for a logout by id. With a token it means that sub looks like a constant.
 		// A wrong clock is no fault of the tokens or settings.
-		if n.MayMiss() && n.Kind != health.ClockWrong.Name || n.Kind == revocation.NoteOutlived ||
-			n.Kind == revocation.NoteSeveralClaims && !kind.byUserID {
+		if n.MayMiss() && n.Kind != health.ClockWrong.Name || n.Kind == revocation.NoteOutlived {
 			d.addProblemFromText(n.Kind, kind.phrase+" would warn: ", n.Message)
 		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // out.Claims names the claim anyway
 			d.addNoteOnce(n)

@@ -41,7 +41,7 @@ type LogoutRequest struct {
 }
 
 // Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
-// Unlike [Writer.Write], it returns an error if the logout misses tokens, or may reject the user's next login by
+// Unlike [Writer.Write], it returns the [Writer.outcome], and an error if it may reject the user's next login by
 // mistake. The revocations that could be made are stored even with such an error, except for [node.ErrLockout]. For a
 // user who is blocked, the result has a note and no UsableAfter.
 func (w *Writer) Logout(
@@ -55,8 +55,9 @@ func (w *Writer) Logout(
 	// returns a result for each request even with an error.
 	plan := w.planLogout(ctx, by.Caller, &req)
 	defer func() { w.trackLogout(plan, req.ByCommand, err) }()
-	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
-	if err = cmp.Or(err, results[0].Err); err != nil {
+	j := w.write(ctx, by, plan.requests, opts)
+	results, receipt := j.results, j.receipt
+	if err = cmp.Or(j.err, results[0].Err); err != nil {
 		// A credential that may only log users out is refused (ErrAction) if the node does not know that the caller's
 		// claim names a user. Tell the caller which setting helps.
 		if req.UserClaim != "" && errors.Is(err, admission.ErrAction) {
@@ -66,13 +67,8 @@ func (w *Writer) Logout(
 		return Result{}, receipt, refusal.Verbose(err)
 	}
 
-	// Report what happens to a refresh token that the logout was not given. That is done here and not in planLogout,
-	// because [Writer.Diagnose] also plans logouts, and checks the refresh token itself.
-	if plan.missesRefresh {
-		plan.incompleteErr = cmp.Or(plan.incompleteErr, refusal.Because(refusal.ErrIncomplete,
-			"the refresh token of this login stays valid: "+refreshAdvice+
-				". If you end it yourself, pass the access token in its place"))
-	}
+	// This note is not added in planLogout, because [Writer.Diagnose] also plans logouts, and checks the refresh token
+	// itself.
 	if plan.mayRevokeOwnRefresh {
 		plan.notes = append(plan.notes, revocation.Note{
 			Kind: revocation.NoteNeedsRefreshToken,
@@ -83,7 +79,7 @@ func (w *Writer) Logout(
 
 	// The main revocation is stored, but the logout may still miss tokens or lock the user out. outcomeErr says so.
 	result := plan.mergeResults(results)
-	outcomeErr := w.logoutError(ctx, plan, results, opts)
+	outcomeErr := cmp.Or(w.outcome(&plan.intent, &j.main, results), lockoutError(&results[0], opts))
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
 	// cannot promise one, as for a blocked user, and then at least the cutoff must have passed. The write is finished,
@@ -126,49 +122,6 @@ func (p *logoutPlan) mergeResults(results []Result) Result {
 		}
 	}
 	return r.WithNotes(notes)
-}
-
-// logoutError returns an error if a logout that was stored with these results may miss tokens, or may lock the user
-// out.
-func (w *Writer) logoutError(ctx context.Context, plan *logoutPlan, results []Result, opts Options) error {
-	return cmp.Or(w.missedTokensError(ctx, plan, results), lockoutError(&results[0], opts))
-}
-
-// missedTokensError returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.
-func (w *Writer) missedTokensError(ctx context.Context, plan *logoutPlan, results []Result) error {
-	for i := range results {
-		if err := results[i].Err; err != nil {
-			return err
-		}
-	}
-	if plan.incompleteErr != nil {
-		return plan.incompleteErr
-	}
-
-	// Unlike a verified token, a user id may be wrong. Fail if the node has noted that the revocation matches no token,
-	// which is what [revocation.Note.Void] reports.
-	if plan.byUserID {
-		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
-			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
-		}
-	}
-
-	if main := &plan.requests[0]; plan.byUserID || main.Scope == ScopeUser {
-		r, err := w.Resolve(ctx, plan.caller, main)
-		if why := w.node.SureMiss(&r, writerIdentity(plan.caller, false)); err == nil && why != "" {
-			return refusal.Because(refusal.ErrIncomplete, why)
-		}
-	}
-
-	// Make sure that the write has had its effect on the tokens at hand. It has not if an idempotency key was reused,
-	// and the node has returned the result of an earlier call.
-	for _, c := range plan.mustRevoke {
-		if v, _ := w.node.Explain(c); v.Status == revocation.Active {
-			const why = "a token of the request is still active: repeat the call without its idempotency key"
-			return refusal.Because(refusal.ErrIncomplete, why)
-		}
-	}
-	return nil
 }
 
 // lockoutError returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns

@@ -13,7 +13,7 @@ import (
 func (w *Writer) RevokeToken(
 	ctx context.Context, by Call, raw string, refresh bool, parseErr error,
 ) (Receipt, error) {
-	p := &logoutPlan{writer: w, caller: by.Caller, policy: w.node.Policy()}
+	p := w.newLogoutPlan(by.Caller)
 	var t *requestToken
 	err := parseErr
 	if err == nil {

@@ -20,24 +20,20 @@ const noteReasonUnknown = "reason_unknown"
 
 // logoutPlan turns a [LogoutRequest] into write requests. Its methods add to the plan, and store nothing.
 type logoutPlan struct {
+	intent
 	writer *Writer
-	caller *access.Caller
 	policy *revocation.Policy
 
-	requests      []WriteRequest       // at least one; if the first is refused, the logout has failed
-	mustRevoke    []*revocation.Claims // the request's tokens that must not be active afterwards
-	firstToken    *revocation.Claims   // the first of the request's tokens that could be verified
-	byUserID      bool                 // the logout names a user id instead of a token
-	keyErr        error                // why no key has verified a token that the caller says it has verified
-	notes         []revocation.Note    // warnings for the caller
-	incompleteErr error                // why the logout fails even if all write requests are stored
+	requests   []WriteRequest     // at least one; if the first is refused, the logout has failed
+	firstToken *revocation.Claims // the first of the request's tokens that could be verified
+	byUserID   bool               // the logout names a user id instead of a token
+	keyErr     error              // why no key has verified a token that the caller says it has verified
+	notes      []revocation.Note  // warnings for the caller
 	// newTokenDiffersAt is set if a token without a unique jti is revoked by its hash. A login in the same second would
 	// yield the same token again; one from this time on, in Unix milliseconds, yields another. Otherwise it is 0.
 	newTokenDiffersAt int64
 	// mayRevokeOwnRefresh is set if a logout of the other devices may revoke this device's refresh token too.
 	mayRevokeOwnRefresh bool
-	// missesRefresh is set if the login has a refresh token that the logout of its session cannot reach.
-	missesRefresh bool
 
 	// A logout may have two tokens of one session, of which only the first names the user. These fields carry what the
 	// first token has shown over to the second.
@@ -45,10 +41,16 @@ type logoutPlan struct {
 	lastSessionRequests []revocation.Request // the requests that end that session
 }
 
+func (w *Writer) newLogoutPlan(by *access.Caller) *logoutPlan {
+	return &logoutPlan{intent: intent{caller: by, mustMatch: true}, writer: w, policy: w.node.Policy()}
+}
+
 // planLogout decides what a logout revokes. It always returns a plan: an error becomes a write request with Err set, so
 // that the refusal is audited like any other.
 func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *LogoutRequest) *logoutPlan {
-	p := &logoutPlan{writer: w, caller: by, policy: w.node.Policy()}
+	p := w.newLogoutPlan(by)
+	p.allOfUser = logout.Scope != LogoutSession
+	p.cutsOffNow = p.allOfUser
 
 	switch {
 	case logout.Err != nil:
@@ -111,7 +113,7 @@ func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*
 	p.keyErr = cmp.Or(p.keyErr, t.KeyErr)
 	p.firstToken = cmp.Or(p.firstToken, t.Claims)
 	refresh = refresh || revocation.IsRefresh(t.Claims)
-	p.writer.node.Saw(t.Claims, useOf(refresh)|revocation.InLogout)
+	p.writer.saw(p.caller, t, useOf(refresh))
 	return &requestToken{t.Claims, in.raw, refresh}, nil
 }
 
@@ -189,9 +191,8 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	// A logout of the other devices cannot exempt a refresh token that it was not given. That token stays valid only if
 	// the whole session is exempt, and the token has the session's id.
 	session, sessionErr := p.policy.Session(c)
-	unlinked, _ := p.writer.node.RefreshSurvives(c, nil)
 	p.mayRevokeOwnRefresh = logout.Scope == LogoutOtherDevices && logout.RefreshToken == "" && !t.refresh &&
-		(sessionErr == nil && !p.isExempt(session) || unlinked)
+		(sessionErr == nil && !p.isExempt(session) || p.writer.node.RefreshSurvives(c))
 	return nil
 }
 
@@ -240,7 +241,7 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 
 	// The default cutoff is now plus the issuer's clock skew, as configured or as seen. ahead is how far c's iat lies
 	// beyond that.
-	lead := p.writer.node.Lead(p.requests[i].Match, writerIdentity(p.caller, false))
+	lead := p.writer.node.Lead(&p.requests[i].Request, writerIdentity(p.caller, false))
 	switch ahead := issued - wall - max(lead, p.policy.Settings(c.Issuer()).Skew.Milliseconds()); {
 	case ahead < 0, !trusted:
 		// The default cutoff covers c, or the node refuses the cutoff anyway because it does not trust its clock.
@@ -250,10 +251,7 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 		if scope != LogoutOtherDevices {
 			p.endToken(c)
 		}
-		p.incompleteErr = refusal.Because(refusal.ErrIncomplete,
-			"a token of the request is dated ahead of the node's clock, so "+
-				"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for "+
-				"tokens without iat, correct --token-lifetime")
+		p.incompleteErr = refusal.Because(refusal.ErrIncomplete, datedAheadAdvice)
 	}
 }
 

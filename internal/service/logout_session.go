@@ -75,18 +75,14 @@ func (p *logoutPlan) endJTI(c *revocation.Claims) {
 // reportSurvivingRefresh is called for the logout of c's session if that has no refresh token. It adds a note if the
 // login may have one that stays valid.
 func (p *logoutPlan) reportSurvivingRefresh(c *revocation.Claims) {
-	maybe, sure := p.writer.node.RefreshSurvives(c, writerIdentity(p.caller, false))
-	p.missesRefresh = sure
-	if maybe {
+	if p.writer.node.RefreshSurvives(c) {
+		p.login = c
 		p.notes = append(p.notes, revocation.Note{
 			Kind:    revocation.NoteNeedsRefreshToken,
-			Message: "the refresh token of this login may stay valid: " + refreshAdvice,
+			Message: "the refresh token of this login may stay valid: " + revocation.RefreshAdvice,
 		})
 	}
 }
-
-// refreshAdvice says how a logout can reach the refresh token.
-const refreshAdvice = "pass it to the logout, or give all tokens of a login the same random session id"
 
 // addSessionRequest adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants,
 // and chooses the time of the cutoff if r is one.

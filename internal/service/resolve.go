@@ -157,7 +157,7 @@ func (w *Writer) resolveToken(
 	claims := t.Claims
 	policy := w.node.Policy()
 	if t.KeyErr == nil || !req.Pasted {
-		w.node.Saw(claims, 0)
+		w.saw(by, t, 0)
 	}
 	resolved.Token = claims
 

@@ -1,10 +1,13 @@
 package service
 
 import (
+	"context"
 	"strings"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -16,6 +19,30 @@ type Sample struct {
 	claims       *revocation.Claims
 	payload, raw string       // the token's JSON payload, or else the raw token
 	cached       token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
+}
+
+// lookUpAndSample looks up the claims of res. If only a limited caller vouches for them, a node samples them as that
+// caller's.
+func (c *Checker) lookUpAndSample(
+	ctx context.Context, req *CheckRequest, res *CheckResult, standing view.Standing,
+) revocation.Verdict {
+	limited := req.Caller.LimitedID()
+	if limited == "" || c.node == nil || req.Freshness.Synthetic || res.Token != nil && res.Token.KeyErr == nil {
+		return c.lookUp(ctx, req, res.claims, standing)
+	}
+
+	req.Freshness.Synthetic = true
+	v := c.lookUp(ctx, req, res.claims, standing)
+	c.node.SampleCheck(res.claims, &v, limited)
+	return v
+}
+
+// saw adds t, which came with a write by a caller, to the node's statistics of tokens.
+func (w *Writer) saw(by *access.Caller, t *token.Token, use revocation.Use) {
+	if t.KeyErr == nil {
+		by = nil // the signature vouches for it
+	}
+	w.node.Saw(t.Claims, use, by.LimitedID())
 }
 
 // reportSample passes the token of a check to [Checker.OnSample], if that is set. Claims that the caller has parsed are

@@ -125,7 +125,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		r := &racingReplica{T: t, table: table, momentsLeft: -1}
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
-		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
+		before := c.Sync(t.Context(), nil, Cursor{}, nil, tokens)
 		// invalidates reports whether a result names the slots of that verdict's validity, so that the caller drops it.
 		invalidates := func(got SyncResult) bool {
 			return slices.Equal(got.ChangedSlots, before.Results[0].Validity.Slots)
@@ -134,14 +134,14 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		// The token is revoked during the second Sync. The replica is fresh, and has the awaited write, only once the
 		// revocation has arrived. So a result that claims either must also invalidate the cached verdict.
 		r.momentsLeft = moment
-		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
+		got := c.Sync(t.Context(), nil, before.Cursor, []string{"the revocation"}, tokens)
 		if (got.HasAwaitedWrites || got.FreshFor > 0 || !got.NoQuorum) && !invalidates(got) {
 			t.Errorf("moment %d: Sync = %+v, want ChangedSlots to invalidate the cached verdict", moment, got)
 		}
 
 		// If that Sync has cached an Active verdict, the third must invalidate it.
 		result := got.Results[0]
-		next := c.Sync(t.Context(), got.Cursor, nil, nil)
+		next := c.Sync(t.Context(), nil, got.Cursor, nil, nil)
 		arrivedDuringSync = r.arrived
 		cachedActive := result.Status == Active && result.Validity.For > 0
 		if arrivedDuringSync && cachedActive && !invalidates(next) {
@@ -161,7 +161,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 // fresh nor that it has a write which the caller waits for.
 func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
-	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
+	s := c.Sync(t.Context(), nil, Cursor{}, []string{"a write"}, nil)
 
 	if s.HasAwaitedWrites {
 		t.Error("Sync().HasAwaitedWrites = true, want false")
@@ -175,7 +175,7 @@ func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 // Next would mean that something has changed, and the caller would ask again without a pause.
 func TestSyncWithoutTableReturnsCursorToWaitOn(t *testing.T) {
 	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
-	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
+	s := c.Sync(t.Context(), nil, Cursor{}, []string{"a write"}, nil)
 
 	if s.FeedID == "" {
 		t.Error("Sync().FeedID is empty, want an id")
@@ -219,7 +219,7 @@ func TestSyncReportsLaggingReplica(t *testing.T) {
 		{age: 1001 * time.Millisecond, limit: 2 * time.Second, wantLagging: true},
 	} {
 		c := &Checker{replica: feedOnlyReplica{feed: staleFeed{age: test.age, limit: test.limit}}}
-		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.wantLagging {
+		if got := c.Sync(t.Context(), nil, Cursor{}, nil, nil).Lagging; got != test.wantLagging {
 			t.Errorf("staleness %v, limit %v: Sync().Lagging = %v, want %v",
 				test.age, test.limit, got, test.wantLagging)
 		}

@@ -109,6 +109,7 @@ type job struct {
 	options  Options
 
 	// The outcome. results, matches and searchKeys are indexed like requests.
+	main       revocation.Request // the first request, as resolved
 	results    []Result
 	matches    []revocation.Match               // the resolved matches; nil unless AuditValues is set
 	searchKeys map[int][]revocation.Fingerprint // see [Writer.searchKeys]
@@ -123,13 +124,19 @@ type job struct {
 func (w *Writer) Write(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
+	j := w.write(ctx, by, requests, opts)
+	return j.results, j.receipt, j.err
+}
+
+// write implements [Writer.Write], and returns the finished job.
+func (w *Writer) write(ctx context.Context, by Call, requests []WriteRequest, opts Options) *job {
 	j := &job{by: &by, requests: requests, options: opts}
 	if opts.GroupCommit && len(requests) == 1 && by.Err == nil {
 		w.queue.write(ctx, j)
 	} else {
 		w.runAudited(ctx, j, "write", w.resolveAndWrite)
 	}
-	return j.results, j.receipt, j.err
+	return j
 }
 
 // runAudited calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job
@@ -175,6 +182,9 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 	for i := range j.requests {
 		r, err := w.resolveOne(ctx, j.by.Caller, &j.requests[i], refetchModeFor(len(j.requests), j.options.Streamed))
 		j.results[i].Err = err
+		if i == 0 {
+			j.main = r
+		}
 		if about := w.searchKeys(&j.requests[i], &r); about != nil {
 			if j.searchKeys == nil {
 				j.searchKeys = map[int][]revocation.Fingerprint{}

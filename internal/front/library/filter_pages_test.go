@@ -185,7 +185,7 @@ func TestPagesArePaced(t *testing.T) {
 		}
 
 		const fleet = 32
-		body := fmt.Sprintf(`{"run":%q,"wait_ms":1000}`, f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID)
+		body := fmt.Sprintf(`{"run":%q,"wait_ms":1000}`, f.checker.Sync(t.Context(), nil, service.Cursor{}, nil, nil).FeedID)
 		began, ended := time.Now(), make(chan time.Duration, fleet)
 		for range fleet {
 			go func() {

@@ -39,7 +39,7 @@ func TestLongPollEndsEarly(t *testing.T) {
 	}
 
 	// call starts a long poll of 10 s, and sends its response to answers. run identifies this process of the node.
-	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID
+	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), nil, service.Cursor{}, nil, nil).FeedID
 	call := func(ctx context.Context, run string) {
 		w, body := httptest.NewRecorder(), strings.NewReader(fmt.Sprintf(`{"run":%q,"wait_ms":10000}`, run))
 		s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost"+Path, body))

@@ -256,7 +256,7 @@ func (e *session) Receive() ([]byte, error) {
 	e.update(m)
 	e.copying.Store(m.GetCopying())
 	if len(m.GetSeen()) > 0 {
-		e.front.learn(e.call.Caller, node.Report{Seen: m.GetSeen()})
+		e.front.node.Learn(node.Report{Seen: m.GetSeen()}, e.call.Caller.LimitedID())
 	}
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))

@@ -105,7 +105,7 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		{name: "refresh with its own session", claims: list{sid1, sid2 + refresh}, problems: "needs_refresh_token"},
 		{
 			name: "refresh without user", claims: list{sid1, sid1 + `,"sub":null` + refresh},
-			problems: "may_miss survives",
+			problems: "incomplete may_miss",
 		},
 		{
 			name: "refresh without iat", claims: list{sid1, sid1 + `,"iat":null` + refresh}, problems: "lockout",
@@ -118,11 +118,10 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		{name: "no iat", claims: list{sid1 + `,"iat":null`}, problems: "lockout"},
 		{name: "no user", claims: list{sid1 + `,"sub":null,"who":7`}, problems: "no_user"},
 		{name: "another user", claims: list{sid1, sid2 + `,"sub":"8"`}, problems: "survives"},
-		{name: "constant user", claims: list{sid1 + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
 		{name: "list as session", claims: list{`"sid":["a"]`}, problems: "incomplete"},
 		{
 			name: "clock ahead", claims: list{sid1 + "," + at("iat", time.Minute)},
-			problems: "incomplete may_miss survives",
+			problems: "incomplete may_miss",
 		},
 		{name: "no exp", claims: list{sid1 + `,"exp":null`}, problems: "cut_short"},
 		{name: "too long", claims: list{at("exp", 48*time.Hour)}, problems: "lifetime"},

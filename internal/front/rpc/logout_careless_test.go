@@ -237,7 +237,7 @@ func TestLogoutWarnsOfTokensItMayMiss(t *testing.T) {
 		},
 		{
 			name: "no sessions", access: `"sub":"7"`, method: "Check",
-			other: `"sub":"7","typ":"Refresh"`, request: session, wantNotes: "needs_refresh_token ",
+			other: `"sub":"8","typ":"Refresh"`, request: session, wantNotes: "needs_refresh_token ",
 		},
 		{
 			name: "both passed", access: `"sub":"7"`, method: "Check",
@@ -250,10 +250,6 @@ func TestLogoutWarnsOfTokensItMayMiss(t *testing.T) {
 		{
 			name: "two ids, by token", access: `"sub":"ann","uid":7`, method: "Check",
 			other: `"sub":"bob","uid":8`, request: byToken,
-		},
-		{
-			name: "constant sub", access: `"sub":"login","username":"ann"`, method: "Check",
-			other: `"sub":"login"`, request: byToken, wantNotes: "several_claims ",
 		},
 		{
 			name: "user in jti", access: ann, method: "Check", other: `"jti":"7"`, request: byID,

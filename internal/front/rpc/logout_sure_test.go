@@ -47,9 +47,8 @@ func logoutOfUser(id string) string {
 	return `{"who":{"user":"` + id + `"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`
 }
 
-// A logout fails if the tokens of several users show that it misses some, and on no weaker evidence. It is stored in
-// either case.
-func TestLogoutFailsOnlyIfItSurelyMissesTokens(t *testing.T) {
+// A logout fails with a witness, and on no weaker evidence. It is stored in either case.
+func TestLogoutFailsOnlyWithAWitness(t *testing.T) {
 	t.Parallel()
 	const (
 		uuid       = "7c9e6679-7425-40de-944b-e07fc1f90ae"
@@ -72,7 +71,7 @@ func TestLogoutFailsOnlyIfItSurelyMissesTokens(t *testing.T) {
 		"sid only in access":  {kinds: list{plain + sid, plain + refresh}, request: session, want: "incomplete"},
 		"sid in refresh only": {kinds: list{plain, plain + sid + refresh}, request: session, want: "incomplete"},
 		"both have a sid":     {kinds: list{plain + sid, plain + sid + refresh}, request: session, want: "ok"},
-		"one user's refresh":  {kinds: list{plain, plain + refresh}, oneUser: true, request: session, want: "ok"},
+		"one user's refresh":  {kinds: list{plain, plain + refresh}, oneUser: true, request: session, want: "incomplete"},
 		"sid was just added":  {kinds: list{plain + sid, plain, plain + refresh}, request: session, want: "ok"},
 		"link beside logins":  {kinds: list{plain, plain + sid, plain + sid + refresh}, request: session, want: "ok"},
 		"by a refresh token":  {kinds: list{plain + refresh, plain}, request: session, want: "ok"},
@@ -96,8 +95,18 @@ func TestLogoutFailsOnlyIfItSurelyMissesTokens(t *testing.T) {
 		"the same, with the refresh token first": {
 			kinds: list{sid[1:] + refresh, plain + sid}, request: logoutOfUser("1"), want: "incomplete",
 		},
+		"nobody's refresh tokens": {
+			kinds: list{plain, sid[1:] + refresh}, request: logoutOfUser("1"), want: "incomplete",
+		},
+		"the same, by token": {kinds: list{plain, sid[1:] + refresh}, request: everywhere, want: "ok"},
+		"the same, a single one": {
+			kinds: list{plain, sid[1:] + refresh}, oneUser: true, request: logoutOfUser("1"), want: "ok",
+		},
+		"the same, beside the users' own": {
+			kinds: list{plain, plain + refresh, sid[1:] + refresh}, request: logoutOfUser("1"), want: "ok",
+		},
 		"only guests have refresh tokens": {
-			kinds: list{plain, sid[1:] + refresh}, request: logoutOfUser("1"), want: "ok",
+			kinds: list{plain, `"guest":true` + sid + refresh}, request: logoutOfUser("1"), want: "ok",
 		},
 		"the same, for a session": {kinds: list{plain, sid[1:] + refresh}, request: session, want: "ok"},
 		"the same, with a sub": {

@@ -31,7 +31,7 @@ func toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckReque
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
-	q.After = r.Header[server.HeaderAfter]
+	q.After, q.Caller = r.Header[server.HeaderAfter], r.Caller
 
 	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:

@@ -80,3 +80,11 @@ func (c *Caller) Narrow(m revocation.Match, lookup func(claim string) revocation
 	}
 	return m, nil
 }
+
+// LimitedID returns c.ID if grants or actions keep c from revoking every user, and otherwise "". c may be nil.
+func (c *Caller) LimitedID() string {
+	if c == nil || c.Admin || len(c.Grants) == 0 && c.Actions == 0 {
+		return ""
+	}
+	return c.ID
+}

@@ -17,8 +17,13 @@ func statsAhead(t *testing.T, p *Policy, now, seconds int64, users ...string) *T
 	return stats
 }
 
-// The tokens of one user move the cutoffs for about a minute, and never fail a logout. Those of several users do either
-// for about ten minutes, also at a peer and after a restart.
+// witnessAt returns the witness against the cutoff of r at now.
+func witnessAt(t *testing.T, p *Policy, s *TokenStats, r *Request, now int64) string {
+	return newTable(t, *p).Witness(s, Intent{Request: r, CutAt: now + p.Default.Skew.Milliseconds() + 1}, now)
+}
+
+// The tokens of one user move the cutoffs for about a minute, and fail nobody else's logout. Those of several users move
+// them for about ten minutes, and fail logouts while they lie ahead, also at a peer and after a restart.
 func TestEvidenceOfAFastClockEnds(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	r := &Request{Match: match(t, "sub=7")}
@@ -29,15 +34,20 @@ func TestEvidenceOfAFastClockEnds(t *testing.T) {
 		lead         int64
 		fails        bool
 	}{
-		{ahead: 1, users: []string{"a", "b"}},
+		{ahead: 0, users: []string{"a", "b"}},
+		{ahead: 1, users: []string{"a"}, lead: 1000},
+		{ahead: 1, users: []string{"a"}, after: 28 * 24 * hour, lead: 1000},
+		{ahead: 1, users: []string{"a"}, after: 31 * 24 * hour},
 		{ahead: 3, users: []string{"a"}, lead: 4000},
 		{ahead: 3, users: []string{"a", "a"}, after: 2 * minute},
 		{ahead: 3, users: []string{"a", "b"}, after: 10 * minute, lead: 4000},
 		{ahead: 3, users: []string{"a", "b"}, after: 12 * minute},
 		{ahead: 5, users: []string{"a", "b"}, lead: 5000},
 		{ahead: 6, users: []string{"a", "a"}},
-		{ahead: 6, users: []string{"a", "b"}, after: 10 * minute, fails: true},
-		{ahead: 6, users: []string{"a", "b"}, after: 12 * minute},
+		{ahead: 6, users: []string{"a", "b"}, after: 5000, fails: true},
+		{ahead: 6, users: []string{"a", "b"}, after: 7000},
+		{ahead: 900, users: []string{"a", "b"}, after: 10 * minute, fails: true},
+		{ahead: 900, users: []string{"a", "b"}, after: 12 * minute},
 	} {
 		stats, peer, restarted := statsAhead(t, p, t0, c.ahead, c.users...), NewTokenStats(), NewTokenStats()
 		peer.Merge(p, stats.Report(), t0)
@@ -45,9 +55,9 @@ func TestEvidenceOfAFastClockEnds(t *testing.T) {
 		restarted.Unmarshal(stored)
 
 		for node, s := range map[string]*TokenStats{"original": stats, "peer": peer, "restarted": restarted} {
-			lead, why := s.Lead(p, r.Match, t0+c.after), s.SureMiss(p, r, t0+c.after)
+			lead, why := s.Lead(p, r, t0+c.after), witnessAt(t, p, s, r, t0+c.after)
 			if lead != c.lead || (why != "") != c.fails {
-				t.Errorf("%+v, %s node: Lead = %d, SureMiss = %q", c, node, lead, why)
+				t.Errorf("%+v, %s node: Lead = %d, Witness = %q", c, node, lead, why)
 			}
 		}
 	}
@@ -57,8 +67,8 @@ func TestEvidenceOfAFastClockEnds(t *testing.T) {
 func TestSkewOutweighsEvidenceOfAFastClock(t *testing.T) {
 	stats := statsAhead(t, validPolicy(t, Policy{Together: true}), t0, 20, "a", "b")
 	p := validPolicy(t, Policy{Together: true, Default: Settings{Skew: 20e9}})
-	if why := stats.SureMiss(p, &Request{Match: match(t, "sub=7")}, t0); why != "" {
-		t.Errorf("SureMiss with a skew of 20 s = %q, want none", why)
+	if why := witnessAt(t, p, stats, &Request{Match: match(t, "sub=7")}, t0); why != "" {
+		t.Errorf("Witness with a skew of 20 s = %q, want none", why)
 	}
 }
 
@@ -69,8 +79,8 @@ func TestReportOfASlowReplicaShowsNoFastClock(t *testing.T) {
 	for _, slow := range []int64{3, 20} {
 		node, now := NewTokenStats(), t0-slow*1000
 		node.Merge(p, statsAhead(t, p, now, slow, "a", "b").ReportAt(now), t0)
-		if lead, why := node.Lead(p, r.Match, t0), node.SureMiss(p, r, t0); lead != 0 || why != "" {
-			t.Errorf("replica %d s slow: Lead = %d, SureMiss = %q, want neither", slow, lead, why)
+		if lead, why := node.Lead(p, r, t0), witnessAt(t, p, node, r, t0); lead != 0 || why != "" {
+			t.Errorf("replica %d s slow: Lead = %d, Witness = %q, want neither", slow, lead, why)
 		}
 	}
 }

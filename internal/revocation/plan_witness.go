@@ -1,0 +1,182 @@
+package revocation
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A stored write is incomplete only if there is a witness: a token, or a kind of token, that
+//
+//  1. a trusted caller has shown, which the node ensures by the [TokenStats] that it passes;
+//  2. the write is meant to cover; and
+//  3. is still active.
+//
+// A kind is a witness only if several users have shown it, or the user of the write.
+
+// Intent says which tokens a stored write is meant to cover.
+type Intent struct {
+	*Request
+	CutAt int64 // the time of the cutoff in Unix milliseconds, if the write has one that stands for "now"
+	// AllOfUser is set if the write means all tokens of its user, and not only those that it matches.
+	AllOfUser bool
+	// Login is set if the write means the login of this access token, and has not got the refresh token.
+	Login *Claims
+}
+
+// Witness returns the cause and the cure if s has a witness against the write, and otherwise "". now is in Unix
+// milliseconds.
+func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := t.Policy()
+	if w.Login != nil {
+		return t.loginWitness(s, w.Login, now)
+	}
+
+	// A write for several issuers fails for a kind only if each has one, because the user may be of any.
+	excused := false
+	for issuer, entry := range s.entriesFor(p, w.Match) {
+		settings := p.settings(issuer)
+		user := hashID(userIn(w.Match, settings))
+		if user == 0 || len(entry.Kinds) == 0 {
+			continue
+		}
+		for i := range s.recent.refresh {
+			r := &s.recent.refresh[i]
+			if r.entry == entry && w.misses(p, &r.kind) && s.recent.belongsTo(r, user) && t.isActive(r, now) {
+				return w.refreshAdvice(p, &r.kind)
+			}
+		}
+
+		cause := ""
+		for _, k := range entry.Kinds {
+			switch {
+			case k.Until < now, k.Shared < now && k.holder != user, k.Issuer.isOtherIssuer(w.Match):
+			// 0.10 does not report Newest, so its tokens count as just issued.
+			case w.CutAt != 0 && k.tooFarAhead() && cmp.Or(k.Newest, now+k.Lead-MaxRounding.Milliseconds()) >= w.CutAt &&
+				(!k.mayBeLinks() || !entry.hasKindWithSub()):
+				cause = "tokens are dated over 5 s ahead of the node's clock, so the user's newest ones may stay " +
+					"valid: " + FastClockAdvice
+			case w.Token == nil && w.misses(p, &k) && t.namelessWitness(s, entry, &k, w, now):
+				cause = w.refreshAdvice(p, &k)
+			}
+		}
+		why, excused = cause, excused || cause == ""
+	}
+	if excused {
+		return ""
+	}
+	return why
+}
+
+// misses reports whether the write means refresh tokens of kind k, and cannot reach them. A caller that adds a
+// condition, such as the type of token, does not mean all tokens of the user.
+func (w Intent) misses(p *Policy, k *tokenKind) bool {
+	narrows := func(c claim) bool {
+		_, inScope := w.Within.Get(c.name)
+		return c.name != "iss" && !inScope && !p.namesUser(w.Match, c.name)
+	}
+	reaches := func(m Match) bool { return k.lackedClaim(p, m, w.Request) == "" }
+	return w.AllOfUser && k.Refresh && !reaches(w.Match) && !slices.ContainsFunc(w.Also, reaches) &&
+		!slices.ContainsFunc(w.Match.claims, narrows) && !k.Issuer.isOtherIssuer(w.Match)
+}
+
+// refreshAdvice returns the cause and the cure if the write misses refresh tokens of kind k.
+func (w Intent) refreshAdvice(p *Policy, k *tokenKind) string {
+	return "the refresh tokens lack " + k.lackedClaim(p, w.Match, w.Request) + ", so they stay valid: add that claim " +
+		"to them. If you end them yourself, revoke the user, or block by a match"
+}
+
+// namelessWitness reports whether k is a kind of refresh token without a user that is still active, and is all that the
+// user may have. The caller holds s.mu.
+func (t *Table) namelessWitness(s *TokenStats, entry *issuerStats, k *tokenKind, w Intent, now int64) bool {
+	// k may be that of guests or of another application, if the write reaches refresh tokens or may mean other issuers.
+	iss, named := w.Match.Get("iss")
+	alternative := func(o tokenKind) bool {
+		return o.Until >= now && !o.Issuer.isOtherIssuer(w.Match) &&
+			(o.Refresh && !w.misses(t.Policy(), &o) || !named && o.Issuer != k.Issuer)
+	}
+	if k.Newest == 0 || k.Ahead || slices.ContainsFunc(entry.Kinds, alternative) {
+		return false
+	}
+
+	// The tokens that this node has seen itself decide. Of others it can only tell if all tokens were revoked.
+	ofKind := func(r refreshToken) bool { return r.entry == entry && r.kind.isLike(k) }
+	if slices.ContainsFunc(s.recent.refresh, ofKind) {
+		return slices.ContainsFunc(s.recent.refresh, func(r refreshToken) bool {
+			return ofKind(r) && r.used+sharedTTL >= now && t.isActive(&r, now)
+		})
+	}
+	newest := Claims{iat: k.Newest, hasIAT: true}
+	newest.known[placeIssuer] = iss
+	return t.Check(&newest, now).Status != Revoked
+}
+
+// loginWitness is [Table.Witness] for the logout of c's session. The caller holds s.mu.
+func (t *Table) loginWitness(s *TokenStats, c *Claims, now int64) string {
+	settings, entry := s.entryOf(t.Policy(), c)
+	user, own := settings.tokenIDs(c).user, settings.hasSession(c)
+	for i := range s.recent.refresh {
+		r := &s.recent.refresh[i]
+		theirs := r.session != 0
+		// Where there are other kinds too, as after sid was added to the logins, c need not belong with r.
+		otherKind := func(o tokenKind) bool {
+			likeR := o.hasSession(settings) == theirs
+			return o.Until >= now-sharedTTL && (o.Refresh && !likeR || !o.Refresh && likeR && theirs != own)
+		}
+		if r.entry == entry && (!theirs || !own) && s.recent.belongsTo(r, user) && r.mayHaveYielded(settings, c) &&
+			!slices.ContainsFunc(entry.Kinds, otherKind) && t.isActive(r, now) {
+			return "the refresh token of this login stays valid: " + RefreshAdvice +
+				". If you end it yourself, pass the access token in its place"
+		}
+	}
+	return ""
+}
+
+// RefreshAdvice says how a logout can reach the refresh token.
+const RefreshAdvice = "pass it to the logout, or give all tokens of a login the same random session id"
+
+// Remember adds a token to s as [TokenStats.Add] does, and remembers it as a possible witness. now is the wall clock in
+// Unix milliseconds.
+func (t *Table) Remember(s *TokenStats, c *Claims, use Use, now int64) {
+	var bases []Fingerprint
+	if use == AsRefresh || IsRefresh(c) {
+		bases = t.basesOf(c)
+	}
+	s.add(t.Policy(), c, use, now, func(entry *issuerStats, k tokenKind) {
+		s.recent.add(t.Policy().settings(c.Issuer()), c, entry, &k, bases, now)
+	})
+}
+
+// basesOf returns the base fingerprints of c for the usual revocations, beginning with that of the token itself, and
+// for all shapes that the table has.
+func (t *Table) basesOf(c *Claims) (bases []Fingerprint) {
+	v := t.snapshot.Load()
+	roles := v.policy.settings(c.Issuer()).roleClaims()
+	user, session := roles[userRole], roles[sessionRole]
+	var shapes [][]string
+	for _, names := range [][]string{{TokenSHA256}, {"jti"}, {session}, {user}, {session, user}, nil} {
+		shapes = append(shapes, slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(append(names, "iss"))))
+	}
+	for i := range v.steps {
+		shapes = append(shapes, v.steps[i].shape.Names)
+	}
+
+	for i, names := range shapes {
+		if hasher, ok := v.ring.Names(Shape{Names: names}, v.ring.primary); ok &&
+			!slices.ContainsFunc(shapes[:i], func(o []string) bool { return slices.Equal(o, names) }) {
+			bases = hasher.appendBases(bases, c)
+		}
+	}
+	return bases
+}
+
+// isActive reports whether r is unexpired, and the table has no rule that revokes it, or may. It ignores exemptions.
+func (t *Table) isActive(r *refreshToken, now int64) bool {
+	return r.until >= now && !slices.ContainsFunc(t.snapshot.Load().steps, func(st step) bool {
+		return slices.ContainsFunc(r.bases, func(base Fingerprint) bool {
+			found, ok := t.Get(base.Xor(st.tweak), now)
+			return ok && ruleEffect(&found, st.shape, new(Claims), r.issued, unixSeconds(now)) == revokes
+		})
+	})
+}

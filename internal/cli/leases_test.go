@@ -182,32 +182,51 @@ func TestKilledReplicaIsNamed(t *testing.T) {
 	s.await(s.metrics(s.first), `revokd_lease_held 0\n`)
 }
 
-// A library is a follower while it holds a lease. If a write waits that out, its node or sidecar names it.
-func TestSilentLibraryIsNamed(t *testing.T) {
+// forEachGranter runs test against a node, and against a sidecar. Each has a site of its own, because a lease that runs
+// out shortens all others of its site.
+func forEachGranter(t *testing.T, test func(s *site, granter *agentproc.Process)) {
+	for _, name := range []string{"node", "sidecar"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startSite(t)
+			test(s, map[string]*agentproc.Process{"node": s.node, "sidecar": s.first}[name])
+		})
+	}
+}
+
+// A library is a follower while it holds a lease.
+func TestLibraryIsAFollower(t *testing.T) {
 	t.Parallel()
 	s := startSite(t)
 	s.takeLease(s.node)
 	s.await(s.followers, `(?m)^\(library\) .* 127\.0\.0\.1:\d+ .* full$`)
+}
 
-	for _, p := range []*agentproc.Process{s.node, s.first} {
+// If a write waits for the lease of a library to run out, its node or sidecar names it.
+func TestSilentLibraryIsNamed(t *testing.T) {
+	t.Parallel()
+	forEachGranter(t, func(s *site, p *agentproc.Process) {
 		s.takeLease(p)
 		s.run("revoke", "--token", siteToken())
 		s.await(p.Stderr, `until a lease ran out.*kind=library .*address=127\.0\.0\.1:`)
 		s.await(s.metrics(p), `revokd_lease_expired_total [1-9]`)
-	}
-	s.await(s.followers, `(?m)^- +library +\S+ +\d+ +[1-9]\d* .* ago +127\.0\.0\.1:\d+ .* ended$`)
+		if p == s.node {
+			s.await(s.followers, `(?m)^- +library +\S+ +\d+ +[1-9]\d* .* ago +127\.0\.0\.1:\d+ .* ended$`)
+		}
+	})
 }
 
 // A library whose lease runs out is named, although no write has waited. That of a sidecar is named in its log.
 func TestLapseIsNamedWithoutWrite(t *testing.T) {
 	t.Parallel()
-	s := startSite(t)
-	s.name = "shop-7-ab12"
-	for _, p := range []*agentproc.Process{s.first, s.node} {
+	forEachGranter(t, func(s *site, p *agentproc.Process) {
+		s.name = "shop-7-ab12"
 		s.takeLease(p)
 		s.await(p.Stderr, `are short for ten minutes.* name=shop-7-ab12 address=127\.0\.0\.1:\d+ credential=`)
-	}
-	s.await(s.followers, `(?m)^\(no credential\) +\S+ ago +shop-7-ab12 +\S+ +127\.0\.0\.1:\d+$`)
+		if p == s.node {
+			s.await(s.followers, `(?m)^\(no credential\) +\S+ ago +shop-7-ab12 +\S+ +127\.0\.0\.1:\d+$`)
+		}
+	})
 }
 
 // A library that keeps being late is listed without a lease, and logged.

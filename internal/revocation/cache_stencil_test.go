@@ -345,7 +345,7 @@ func TestStencilLimitsTheTimes(t *testing.T) {
 	}
 }
 
-// A stencil calls exactly those tokens dated in the future from which the node learns that a clock is fast.
+// A stencil calls exactly those tokens dated in the future from which the node learns that they are ahead.
 func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 	const wall, now = t0, t0 - 5*second
 	for _, c := range []struct {
@@ -353,9 +353,9 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 		layout   string
 		want     int64
 	}{
-		{Settings{}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + second},
-		{Settings{Skew: 20 * time.Second}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + 21*second},
-		{Settings{OneDate: true, LifetimeWithoutIAT: time.Minute}, `{"sub":"u","exp":%d}`, wall + 61*second},
+		{Settings{}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall},
+		{Settings{Skew: 20 * time.Second}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + 20*second},
+		{Settings{OneDate: true, LifetimeWithoutIAT: time.Minute}, `{"sub":"u","exp":%d}`, wall + 60*second},
 		{Settings{OneDate: true}, `{"sub":"u","exp":%d}`, 0},
 	} {
 		table := newTable(t, Policy{Together: true, Default: c.settings})

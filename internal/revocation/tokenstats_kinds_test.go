@@ -59,7 +59,7 @@ func twoKindsCases() map[string]twoKindsCase {
 		"bare refresh token":       {second: `"type":"refresh","jti":"r"`, want: "some refresh tokens name no user"},
 
 		// A warning: the second token names a user, but the logout may still miss it.
-		"id of another format": {first: `,"sid":"s"`, second: `"sub":"a@b","sid":"s"`, want: "by an e-mail address"},
+		"id of another format": {second: `"email":"a@b"`, want: "by an e-mail address"},
 		"another id in uid":    {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
 		"iat 30 s ahead":       {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+30), want: "dated ahead"},
 		"credential limited to a tenant that the token lacks": {

@@ -85,14 +85,16 @@ func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
 	forEachReplica(t, func(t *testing.T, replica *TokenStats, p *Policy) {
 		node := NewTokenStats()
 		for round := range 2 {
+			before := [2]uint64{node.Version(), replica.Version()}
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
 			got, want := allWarnings(node, p), allWarnings(replica, p)
 			if got != want {
 				t.Errorf("round %d: the node's warnings differ from the replica's:\n got %s\nwant %s", round, got, want)
 			}
-			if node.Version() != replica.Version() {
-				t.Errorf("round %d: the node's Version() = %d, want %d", round, node.Version(), replica.Version())
+			// Otherwise reports would never arrive, or never end.
+			if news := [2]bool{node.Version() != before[0], replica.Version() != before[1]}; news != [2]bool{round == 0} {
+				t.Errorf("round %d: the Version of node and replica changed = %v, want only the node's, once", round, news)
 			}
 		}
 	})

@@ -14,6 +14,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/cookiejar"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -112,6 +114,7 @@ func TestGateways(t *testing.T) {
 				b.start()
 				b.checkVerdicts()
 				b.checkRoutes()
+				b.checkLeftoverCookies()
 				b.checkTokenForms(disguised)
 				b.checkOddRequests()
 				b.checkOutage()
@@ -330,6 +333,11 @@ func (b *deployment) checkRoutes() {
 		earlier += name + ": https://shop.example/?token=" + bob + "\n"
 	}
 
+	removals := func(name string) string {
+		return strings.ReplaceAll("$/|$/; Domain=shop.example|$/orders|$/orders; Domain=shop.example",
+			"$", name+"=; Max-Age=0; Path=")
+	}
+
 	type row struct {
 		target, headers string
 		status          int
@@ -346,10 +354,10 @@ func (b *deployment) checkRoutes() {
 		{"/orders", bearer(expired) + "Origin: https://any.example\n", 401, []string{origin, "*", credentials, ""}},
 		{"/orders", bearer(forgedToken("https://away.example")) + "Origin: https://any.example\n", 503, []string{origin, "*"}},
 		{"/orders", "Cookie: session=" + bob + "\nOrigin: https://app.example\n", 401, []string{
-			origin, "https://app.example", credentials, "true", "Set-Cookie", "session=; Max-Age=0; Path=/",
+			origin, "https://app.example", credentials, "true", "Set-Cookie", removals("session"),
 		}},
 		{"/orders", "Cookie: a=b; access_token=" + bob + "\n", 401, []string{
-			"Set-Cookie", "access_token=; Max-Age=0; Path=/",
+			"Set-Cookie", removals("access_token"),
 		}},
 		{"/orders", "X-Access-Token: a\nX-Access-Token: " + bob + "\n", 401, nil},
 		{"/orders", earlier, 200, nil},
@@ -385,6 +393,45 @@ func (b *deployment) checkRoutes() {
 		}
 		if !ok {
 			b.Errorf("%.40s with %.40q: %s %v, want %d %q", r.target, r.headers, res.Status, res.Header, r.status, r.want)
+		}
+	}
+}
+
+// checkLeftoverCookies reloads a page with a browser that has revoked tokens in its cookies.
+func (b *deployment) checkLeftoverCookies() {
+	const wide = "; Path=/; Domain=shop.example"
+	ann, bob := gatewayToken("ann", 0), gatewayToken("bob", 0)
+	link := url.QueryEscape("https://app.shop.example/reset?token=" + bob)
+	for name, c := range map[string]struct {
+		cookies  []string
+		refusals int
+		kept     string
+	}{
+		"copies with a Domain": {[]string{"session=" + bob + wide, "copy=" + bob + wide}, 1, ""},
+		"a Path":               {[]string{"copy=" + bob + "; Path=/app/; Domain=shop.example"}, 2, ""},
+		"a sibling's cookie":   {[]string{"copy=opaque" + wide, "copy=" + bob + "; Path=/"}, 1, "opaque"},
+		"a sibling's leftover": {[]string{"session=" + bob + wide, "session=" + ann + "; Path=/"}, 1, ann},
+		"a used link":          {[]string{"landing=" + link + wide}, 0, link},
+	} {
+		page := &url.URL{Scheme: "http", Host: "app.shop.example", Path: "/app/orders"}
+		jar, _ := cookiejar.New(nil)
+		jar.SetCookies(page, (&http.Response{Header: http.Header{"Set-Cookie": c.cookies}}).Cookies())
+
+		refusals, sent := 0, ""
+		for ; refusals < 10; refusals++ {
+			sent = "theme=dark"
+			for _, cookie := range jar.Cookies(page) {
+				sent += "; " + cookie.String()
+			}
+			res := b.send(closedAddr, "GET /app/orders?a=b HTTP/1.1\nHost: app.shop.example:8080\n"+
+				"Accept: text/html\nCookie: "+sent+"\n\n")
+			if res.StatusCode == http.StatusOK {
+				break
+			}
+			jar.SetCookies(page, res.Cookies())
+		}
+		if kept := strings.Contains(sent, c.kept); refusals != c.refusals || !kept {
+			b.Errorf("%s: %d refusals, good cookie kept: %t; want %d and kept", name, refusals, kept, c.refusals)
 		}
 	}
 }

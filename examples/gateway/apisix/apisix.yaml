@@ -29,7 +29,8 @@ routes:
       forward-auth:
         # During an outage, requests pass with /gateway/open and allow_degradation.
         uri: http://127.0.0.1:7950/gateway/check
-        request_headers: &asked [Authorization, Cookie, Origin, Revokd-After, Sec-WebSocket-Protocol, X-Other-Headers]
+        request_headers: &asked
+          [Accept, Authorization, Cookie, Origin, Revokd-After, Sec-Fetch-Mode, Sec-WebSocket-Protocol, X-Other-Headers]
         client_headers: &told
           - WWW-Authenticate
           - Retry-After

@@ -1,6 +1,9 @@
 -- http-request lua.revokd URL closed|open: asks revokd about a request, and sets txn.revokd_allows if it may pass.
 -- A rule must deny every request without that variable. With open, a request also passes if revokd does not answer.
-local named = { authorization = ", ", cookie = "; ", origin = ", ", ["revokd-after"] = ", ", ["sec-websocket-protocol"] = ", " }
+local named = {
+  authorization = ", ", cookie = "; ", origin = ", ", ["revokd-after"] = ", ", ["sec-websocket-protocol"] = ", ",
+  accept = ", ", ["sec-fetch-mode"] = ", ",
+}
 -- These have the page's URL, which may be a mail link that is used up.
 local page = {
   referer = true, ["ping-from"] = true, ["hx-current-url"] = true, ["turbo-referrer"] = true,
@@ -13,6 +16,8 @@ local told = {
 
 core.register_action("revokd", { "http-req" }, function(txn, url, away)
   local headers, others = { ["x-forwarded-uri"] = { txn.f:url() } }, {}
+  headers["x-forwarded-method"] = { txn.f:method() }
+  headers["x-forwarded-host"] = { txn.f:req_hdr("host") or "-" }
   for name, sent in pairs(txn.http:req_get_headers()) do
     if named[name] then
       headers[name] = { table.concat(sent, named[name], 0, #sent) }
@@ -41,7 +46,7 @@ core.register_action("revokd", { "http-req" }, function(txn, url, away)
   local reply = txn:reply()
   reply:set_status(res.status == 401 and 401 or 503)
   for _, name in ipairs(told) do
-    if answer[name] then reply:add_header(name, answer[name][0]) end
+    for i = 0, answer[name] and #answer[name] or -1 do reply:add_header(name, answer[name][i]) end
   end
   txn:done(reply)
 end, 2)

@@ -24,14 +24,19 @@ services:
                 - |
                   local http = require "resty.http"
                   local open = false -- true: requests pass during an outage
-                  local asked = { "Authorization", "Cookie", "Origin", "Revokd-After", "Sec-WebSocket-Protocol" }
+                  local asked = {
+                    "Accept", "Authorization", "Cookie", "Origin", "Revokd-After", "Sec-Fetch-Mode", "Sec-WebSocket-Protocol",
+                  }
                   local told = {
                     "WWW-Authenticate", "Set-Cookie", "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials",
                     "Access-Control-Expose-Headers",
                   }
                   return function()
                     local uri = ngx.var.request_uri
-                    local headers = { ["X-Forwarded-Uri"] = uri }
+                    local headers = {
+                      ["X-Forwarded-Uri"] = uri, ["X-Forwarded-Host"] = ngx.var.host,
+                      ["X-Forwarded-Method"] = ngx.var.request_method,
+                    }
                     local received, truncated = ngx.req.get_headers()
                     if truncated then return kong.response.exit(431) end -- it reads only 100 headers
                     for _, name in ipairs(asked) do

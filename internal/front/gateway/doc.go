@@ -8,6 +8,7 @@
 // judge.go examines the named places, in which a token authenticates the request: Authorization, the configured cookies
 // (cookie.go), URL parameters (query.go) and WebSocket subprotocols. A value that is not simply a token is searched for
 // embedded tokens (find.go) and for obfuscated ones (damaged.go). elsewhere.go searches the other cookies and headers.
+// removal.go deletes the cookies of rejected tokens.
 //
 // # Guarantees
 //
@@ -15,7 +16,7 @@
 //     exempts it. A JWT counts anywhere in a value, because applications differ in where they look. A damaged JWT is
 //     rejected.
 //   - Elsewhere, a valid token that is not active gets the request rejected, unless it is left over beside an active
-//     one of its user. Nothing else there does.
+//     one of its user that does as much, or is in a cookie's encoded link. Nothing else there does.
 //   - A token that may be another application's authenticates nobody. Without a key, no request passes, unless the
 //     proxy verifies tokens.
 //   - A refresh token does not authenticate a request: it names no user and does not satisfy the mode "require", which

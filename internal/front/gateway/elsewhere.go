@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
+	"github.com/revokd/revokd/internal/shared/setcookie"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -21,25 +24,33 @@ import (
 // search: a thief could exceed that to hide a token, and another site to lock a browser out.
 const maxSearchTime = 250 * time.Millisecond
 
-// maxCookieName is the longest name of a cookie that is joined or deleted. The name is the client's input, and goes
-// into the response.
-const maxCookieName = 128
+// encodedLink matches a percent-encoded URL with a token, as in a cookie of analytics that has the landing page. Like
+// Referer, it may be a mail link that is used up. It has no character at which applications commonly split a cookie,
+// so that a thief gains nothing by disguising a token as a link.
+var encodedLink = regexp.MustCompile(
+	`(?i)https?%3A%2F%2F[\w.-]+(%3A\d+)?(%2F([\w.~-]|%2[356F]|%3[DF])*)?(%2F|%3D)ey[\w.-]+`)
 
-// strayToken is a token outside the named places that is not active.
+// strayToken is a validly signed token outside the named places.
 type strayToken struct {
-	raw    string
-	cookie string // the name of its cookie, or "" in another header
-	answer service.Status
-	cause  string
+	raw       string
+	answer    service.Status
+	cause     string
+	isRefresh bool
+}
+
+// suspect is a cookie or header with tokens that are not active.
+type suspect struct {
+	cookie     string // its name, or "" if it is not to be deleted
+	tokens     []strayToken
+	hasRefresh bool // it also has an active refresh token
 }
 
 // straySearch is the state of the search of one request.
 type straySearch struct {
-	limit    time.Duration
-	began    time.Time
-	late     bool
-	active   []string // the active access tokens
-	rejected []strayToken
+	limit   time.Duration
+	began   time.Time
+	late    bool
+	checked []strayToken
 }
 
 // hasTime reports whether the search may go on. Its first call starts the clock, which most requests never need.
@@ -58,28 +69,71 @@ func (g *Gateway) checkElsewhere(ctx context.Context, e *evaluation) {
 		if !s.hasTime() {
 			break
 		}
+		if cookie != "" && strings.Contains(value, "%") {
+			value = encodedLink.ReplaceAllLiteralString(value, " ")
+		}
 		search := tokenSearch{lenient: true}
 		search.scan(value, 0)
+
+		found := suspect{cookie: cookie}
+		if slices.Contains(g.cookieNames, cookie) { // [evaluation.checkCookies] decides about its deletion
+			found.cookie = ""
+		}
 		for _, f := range search.tokens {
-			if !slices.Contains(e.active[:], f.raw) && s.hasTime() {
-				e.checkStray(ctx, &s, f.raw, cookie)
+			if slices.Contains(e.active[:], f.raw) || !s.hasTime() {
+				continue
 			}
+			t := e.checkStray(ctx, &s, f.raw)
+			switch t.answer {
+			case service.NoToken:
+			case service.Active:
+				found.hasRefresh = found.hasRefresh || t.isRefresh
+			default:
+				found.tokens = append(found.tokens, t)
+			}
+		}
+		if found.tokens != nil {
+			e.suspects = append(e.suspects, found)
 		}
 	}
 
-	for _, t := range s.rejected {
-		if s.hasTime() && !e.isLeftover(t.raw, s.active) {
-			e.mergeAnswer(t.answer)
-			if t.answer == service.Unknown {
-				e.cause = t.cause
-			} else if e.cookieToDelete == "" && len(t.cookie) <= maxCookieName && isHeaderOrCookieName(t.cookie) {
-				e.cookieToDelete = t.cookie
-			}
-		}
-	}
+	e.judgeSuspects(&s)
 	if s.late {
 		e.mergeAnswer(service.Unknown)
 		e.cause = causeSearch
+	}
+}
+
+// judgeSuspects rejects the request for each token of e.suspects that is no leftover.
+func (e *evaluation) judgeSuspects(s *straySearch) {
+	if e.suspects == nil {
+		return
+	}
+	active := slices.Concat(e.active[:], e.strayActive, e.refresh)
+	var unknown []string
+	var cause string
+	for _, t := range s.checked {
+		if t.answer == service.Unknown {
+			unknown, cause = append(unknown, t.raw), t.cause
+		}
+	}
+
+	for _, c := range e.suspects {
+		answer := service.NoToken
+		for _, t := range c.tokens {
+			switch {
+			case !s.hasTime() || e.isLeftover(t.raw, active):
+			case e.isLeftover(t.raw, unknown): // a 401 could end the session of the token that may replace it
+				e.mergeAnswer(service.Unknown)
+				e.cause = cause
+			default:
+				answer = moreSevere(answer, e.mergeAnswer(t.answer))
+				e.cause = cmp.Or(t.cause, e.cause)
+			}
+		}
+		if severity[answer] >= severity[service.Expired] {
+			e.rejectedCookies = append(e.rejectedCookies, rejectedCookie{c.cookie, answer, c.hasRefresh})
+		}
 	}
 }
 
@@ -95,7 +149,7 @@ func (q *authRequest) otherValues(yield func(name, value string) bool) {
 
 		base := name[:max(len(name)-len(".1"), 0)]
 		n, _ := chunkNumber(name[len(base):])
-		if n != 1 || base == "" || len(name) > maxCookieName { // every split cookie has a chunk 1
+		if n != 1 || base == "" || len(name) > setcookie.MaxName { // every split cookie has a chunk 1
 			continue
 		}
 		var joined cookie
@@ -116,34 +170,40 @@ func (q *authRequest) otherValues(yield func(name, value string) bool) {
 	}
 }
 
-// checkStray checks a token outside the named places, and records the result in s.
-func (e *evaluation) checkStray(ctx context.Context, s *straySearch, raw, cookie string) {
+// checkStray checks a token outside the named places, unless it has done so before.
+func (e *evaluation) checkStray(ctx context.Context, s *straySearch, raw string) strayToken {
+	if i := slices.IndexFunc(s.checked, func(t strayToken) bool { return t.raw == raw }); i >= 0 {
+		return s.checked[i]
+	}
+
+	began, first := time.Now(), e.waited == service.Waited{}
 	a := e.check(ctx, service.Text{Value: raw, IsBareToken: true, OnlyIfValid: true})
+	// A wait for the nodes has a limit of its own, and is no fault of the request. The first check may wait, and so may
+	// that of a valid token. An open route waits only briefly.
+	if (first || a.Status != service.NoToken) && e.request.mode != modeOpen {
+		s.began = s.began.Add(time.Since(began))
+	}
+
+	t := strayToken{raw, a.Status, a.Cause, a.IsRefresh()}
+	if e.failsOpen(&a) {
+		t.answer = service.Active
+	}
 	switch {
-	case a.Status == service.NoToken:
-		return
-	case a.Status != service.Active && !e.failsOpen(&a):
-		s.rejected = append(s.rejected, strayToken{raw, cookie, a.Status, a.Cause})
-	case a.Status == service.Active && a.IsRefresh():
-		e.addRefresh(raw)
-	case a.Status == service.Active:
-		s.active = append(s.active, raw)
+	case t.answer == service.NoToken:
+		return t
+	case t.answer == service.Active && t.isRefresh:
+		e.refresh = append(e.refresh, raw)
+	case t.answer == service.Active:
+		e.strayActive = append(e.strayActive, raw)
 	}
 	e.tokenCount++
+	s.checked = append(s.checked, t)
+	return t
 }
 
-// addRefresh records an active refresh token for [evaluation.isLeftover], on the route that accepts such tokens.
-func (e *evaluation) addRefresh(raw string) {
-	if e.request.mode == modeRenew {
-		e.refresh = append(e.refresh, raw)
-	}
-}
-
-// isLeftover reports whether the request also has an active access token of the user of raw, as after a new login that
-// has left an old cookie behind. stray has the active tokens outside the named places. Such a token must be newer than
-// raw, or for the same audience: otherwise the ID token of a login would excuse that login's revoked access token.
-// On the refresh route an active refresh token of the user counts too, unless raw is a refresh token itself.
-func (e *evaluation) isLeftover(raw string, stray []string) bool {
+// isLeftover reports whether raw would give a thief nothing, because one of others is a token of the same user that
+// does as much. That is so after a new login or a refresh that has left an old cookie behind.
+func (e *evaluation) isLeftover(raw string, others []string) bool {
 	policy := e.checker.Policy()
 	old, err := token.ParseUnverified(raw)
 	if err != nil {
@@ -154,21 +214,34 @@ func (e *evaluation) isLeftover(raw string, stray []string) bool {
 		return false
 	}
 
-	logins := e.active[:]
-	if !revocation.IsRefresh(old) {
-		logins = slices.Concat(logins, e.refresh)
-	}
-	for i, other := range slices.Concat(logins, stray) {
+	wasRefresh, renews := revocation.IsRefresh(old), e.request.mode == modeRenew
+	replaces := func(other string) bool {
 		c, err := token.ParseUnverified(other)
 		if err != nil {
-			continue
+			return false
 		}
 		same, err := policy.User(c)
-		if err == nil && same.Contains(user) && (i < len(logins) || isNewer(c, old) || sameAudience(other, raw)) {
-			return true
+		switch isRefresh := revocation.IsRefresh(c); {
+		case err != nil || !same.Contains(user):
+			return false
+		case isRefresh && wasRefresh:
+			return isNewer(c, old)
+		case isRefresh: // it does as much as an access token only where it can be exchanged for one
+			return renews
+		case wasRefresh && renews && !areOtherSessions(policy, c, old): // a thief would have stolen both
+			return false
 		}
+		// Outside the named places, the ID token of a login must not excuse that login's revoked access token.
+		return slices.Contains(e.active[:], other) || isNewer(c, old) || sameAudience(other, raw)
 	}
-	return false
+	return slices.ContainsFunc(others, replaces)
+}
+
+// areOtherSessions reports whether two tokens are known to be of different logins.
+func areOtherSessions(policy *revocation.Policy, a, b *revocation.Claims) bool {
+	one, err := policy.Session(a)
+	other, otherErr := policy.Session(b)
+	return err == nil && otherErr == nil && !one.Contains(other)
 }
 
 // isNewer reports whether the token c is known to have been issued after old.

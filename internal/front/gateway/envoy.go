@@ -37,6 +37,11 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 	}
 }
 
+// pseudoHeaders maps Envoy's names for the request line to the headers in which other proxies send it.
+var pseudoHeaders = map[string]string{
+	":method": "X-Forwarded-Method", ":authority": "X-Forwarded-Host", ":path": "X-Forwarded-Uri",
+}
+
 // checkEnvoy answers a request of Envoy. The context extension "revokd" in Envoy's configuration selects the mode.
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
@@ -52,10 +57,7 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	// Depending on its configuration, Envoy sends the headers as a map or a list.
 	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	add := func(name, value string) {
-		if name == ":path" {
-			name = headerNames[headerForwardedURI]
-		}
-		q.addHeader(name, value)
+		q.addHeader(cmp.Or(pseudoHeaders[name], name), value)
 	}
 	sent := m.GetAttributes().GetRequest().GetHttp()
 	for name, value := range sent.GetHeaders() {
@@ -82,8 +84,10 @@ func (g *Gateway) envoyAnswer(d decision) *envoy.CheckResponse {
 	switch status, user := responses[d.answer].status, g.settings.UserHeader; {
 	case status != http.StatusOK:
 		denied := &envoy.DeniedResponse{Status: &envoy.HttpStatus{Code: int32(status)}}
-		setRefusalHeaders(d, func(name string, value []string) {
-			denied.Headers = append(denied.Headers, envoyHeader(strings.ToLower(name), value[0]))
+		setRefusalHeaders(d, func(name string, values []string) {
+			for _, value := range values {
+				denied.Headers = append(denied.Headers, envoyHeader(strings.ToLower(name), value))
+			}
 		})
 		m.Status.Code = int32(connect.CodeUnavailable)
 		if status == http.StatusUnauthorized {

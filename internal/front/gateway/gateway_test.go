@@ -44,6 +44,7 @@ type fixture struct {
 	service.Replica
 	server         *server.Server
 	policy         revocation.Policy
+	verifier       *token.Verifier
 	issuer         *devissuer.Issuer
 	wall, filtered time.Time // the system clock, and the replica's clock that ignores sudden jumps
 	stale          bool      // no token is active
@@ -64,7 +65,7 @@ func start(t testing.TB, s Settings) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.policy = v.Policy()
+	f.verifier, f.policy = v, v.Policy()
 	log := hclog.New(&hclog.LoggerOptions{Output: &f.log})
 	f.Gateway = New(s, service.NewChecker(f, v, log))
 	f.searchTime = time.Hour // a busy machine must not change an answer

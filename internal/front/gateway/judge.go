@@ -18,7 +18,8 @@ type decision struct {
 	cause           string         // why the answer is Unknown
 	exceedsLifetime bool           // the token is older than the configured lifetime, although its exp has not passed
 	user            string         // the verified user, if --gateway-user-header is set
-	cookieToDelete  string         // the name of a cookie that the browser should remove
+	removals        []string       // the Set-Cookie values that delete rejected cookies
+	numbered        bool           // the proxy needs a header of its own for each of removals
 	origin          []string       // the request's Origin if --gateway-origins lists it; for the CORS headers
 }
 
@@ -40,7 +41,12 @@ type evaluation struct {
 	waited     service.Waited    // they share one wait for a quorum
 	userSet    bool              // the first verified access token has set decision.user, possibly to ""
 	active     [maxTokens]string // the active access tokens in the named places; the other elements are empty
-	refresh    []string          // in [modeRenew]: the active refresh tokens in all places
+
+	strayActive     []string         // the active access tokens elsewhere
+	refresh         []string         // the active refresh tokens in all places
+	suspects        []suspect        // they get the request rejected, unless their tokens are leftovers
+	rejectedCookies []rejectedCookie // they do
+	renewedCookie   *suspect         // in [modeRenew]: the named cookie that is being checked
 }
 
 // canceledCtx is a canceled context, for checks that must not wait.
@@ -62,8 +68,12 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 	} else {
 		g.checkNamedPlaces(ctx, &e)
 	}
-	if severity[e.answer] < severity[service.Unknown] {
+	// If one cookie is rejected, find the others too, so that a single response deletes them all.
+	if severity[e.answer] < severity[service.Unknown] || e.rejectedCookies != nil {
 		g.checkElsewhere(ctx, &e)
+	}
+	if e.rejectedCookies != nil {
+		e.removals, e.numbered = e.removalHeaders()
 	}
 
 	if e.answer == service.NoToken && q.mode == modeRequire {
@@ -119,9 +129,16 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 			return
 		}
 
-		answer := service.Invalid
+		answer, refreshBefore := service.Invalid, len(e.refresh)
 		if ok {
+			if e.request.mode == modeRenew {
+				e.renewedCookie = &suspect{cookie: name + c.suffix}
+			}
 			answer = e.checkValue(ctx, c.value, false)
+		}
+		if e.renewedCookie != nil {
+			e.suspects = append(e.suspects, *e.renewedCookie)
+			e.renewedCookie = nil
 		}
 
 		// A cookie with commas or base64 may hold several values. Keep it if its token has merely expired, because it
@@ -129,8 +146,9 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
 		rejected := severity[e.mergeAnswer(answer)] >= severity[service.Expired]
-		if rejected && !shared && e.cookieToDelete == "" {
-			e.cookieToDelete = name + c.suffix
+		if rejected && !shared {
+			hasRefresh := len(e.refresh) > refreshBefore
+			e.rejectedCookies = append(e.rejectedCookies, rejectedCookie{name + c.suffix, answer, hasRefresh})
 		}
 	}
 }
@@ -183,7 +201,13 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 		return e.mergeAnswer(service.Invalid)
 	}
 
+	raw := text.Value[strings.LastIndexByte(text.Value, ' ')+1:] // without the auth scheme
 	isRefresh := a.IsRefresh()
+	if e.renewedCookie != nil && a.Status == service.Revoked && !isRefresh {
+		// As after a change of permissions. The browser sends the cookie anyway, and a refusal would end the session.
+		e.renewedCookie.tokens = append(e.renewedCookie.tokens, strayToken{raw: raw, answer: a.Status})
+		return service.NoToken
+	}
 	if a.Verified() {
 		server.MarkAuthenticated(ctx)
 		if !isRefresh && !e.userSet && e.settings.UserHeader != "" {
@@ -192,7 +216,6 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 		}
 	}
 
-	raw := text.Value[strings.LastIndexByte(text.Value, ' ')+1:] // without the auth scheme
 	switch {
 	case e.request.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
@@ -203,7 +226,7 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case isRefresh && a.Status == service.Active:
 		// This includes a refresh token that was already exchanged for a new one. It must reach the application, whose
 		// call of Rotate then detects the reuse and revokes the session.
-		e.addRefresh(raw)
+		e.refresh = append(e.refresh, raw)
 		return statusRefreshToken
 	case (a.Status == service.Active || e.failsOpen(&a)) && e.authenticates() && e.checker.LacksAudience(raw):
 		e.cause = causeNoAudience
@@ -211,6 +234,7 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case a.Status == service.Active:
 		e.active[e.tokenCount-1] = raw
 	case e.failsOpen(&a):
+		e.active[e.tokenCount-1] = raw
 		return e.mergeAnswer(statusUnchecked)
 	case a.Status == service.Unknown:
 		e.cause = a.Cause

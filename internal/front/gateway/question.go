@@ -20,6 +20,12 @@ type authRequest struct {
 	origin             string
 	awaitedWrites      []string // the Revokd-After headers, which name writes that the check must see
 	others             []string // the values of all other headers that may hold a token
+
+	// These only say how to delete a cookie.
+	forwardedHost, forwardedURI string
+	forwardedMethod             bool
+	originalHost, originalURI   string
+	fetchMode, accept           string
 }
 
 // headerID identifies a request header with a meaning of its own.
@@ -34,6 +40,11 @@ const (
 	headerProtocol
 	headerOrigin
 	headerAfter
+	headerForwardedHost // from here on, they are searched like any other header
+	headerForwardedMethod
+	headerOriginalHost
+	headerFetchMode
+	headerAccept
 )
 
 // headerNames holds the canonical name for each [headerID]. Proxies differ in which of three headers carries the
@@ -41,7 +52,8 @@ const (
 // itself.
 var headerNames = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
-	"Origin", server.HeaderAfter,
+	"Origin", server.HeaderAfter, "X-Forwarded-Host", "X-Forwarded-Method", "X-Original-Host", "Sec-Fetch-Mode",
+	"Accept",
 }
 
 // headerIDOf returns the index of a header name in headerNames, ignoring case, or -1.
@@ -56,7 +68,8 @@ func headerIDOf(name string) headerID {
 
 // addHeader records the values of a header, at least one.
 func (q *authRequest) addHeader(name string, values ...string) {
-	switch headerIDOf(name) {
+	id := headerIDOf(name)
+	switch id {
 	case headerAuthorization:
 		q.authorization = values[0]
 		q.authorizationCount = q.authorizationCount + len(values)
@@ -68,13 +81,25 @@ func (q *authRequest) addHeader(name string, values ...string) {
 		q.origin = values[0]
 	case headerAfter:
 		q.awaitedWrites = append(q.awaitedWrites, values...)
-	case headerForwardedURI, headerOriginalURI, headerOriginalURL:
-		q.urls = appendJoined(q.urls, values, "&")
-	default:
-		for _, v := range values {
-			if len(v) >= minTokenLength && !hasEarlierURL(name) {
-				q.others = append(q.others, v)
-			}
+	case headerForwardedURI:
+		q.urls, q.forwardedURI = appendJoined(q.urls, values, "&"), values[0]
+	case headerOriginalURI, headerOriginalURL:
+		q.urls, q.originalURI = appendJoined(q.urls, values, "&"), values[0]
+	case headerForwardedHost:
+		q.forwardedHost = values[0]
+	case headerForwardedMethod:
+		q.forwardedMethod = true
+	case headerOriginalHost:
+		q.originalHost = values[0]
+	case headerFetchMode:
+		q.fetchMode = values[0]
+	case headerAccept:
+		q.accept = values[0]
+	}
+
+	for _, v := range values {
+		if (id < 0 || id >= headerForwardedHost) && len(v) >= minTokenLength && !hasEarlierURL(name) {
+			q.others = append(q.others, v)
 		}
 	}
 }

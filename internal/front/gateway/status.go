@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
 // The gateway's own answers, which extend [service.Status].
@@ -86,8 +85,8 @@ func (g *Gateway) setHeaders(d decision, set func(name string, value []string)) 
 	}
 }
 
-// setRefusalHeaders sets the headers of a rejection, which a proxy forwards to the client. They never echo arbitrary
-// client input: a client could then make the response too large, which a proxy treats as an outage of the gateway.
+// setRefusalHeaders sets the headers of a rejection, which a proxy forwards to the client. They echo client input only
+// within limits: a client could otherwise make the response too large, which a proxy takes for an outage.
 func setRefusalHeaders(d decision, set func(name string, value []string)) {
 	switch {
 	case d.answer == service.Unknown:
@@ -109,8 +108,8 @@ func setRefusalHeaders(d decision, set func(name string, value []string)) {
 		set("Access-Control-Allow-Credentials", allowCredentials)
 	}
 
-	if d.cookieToDelete != "" {
-		set("Set-Cookie", []string{setcookie.Removal(d.cookieToDelete)})
+	if d.removals != nil {
+		setRemovals(d, set)
 	}
 }
 

@@ -1,9 +1,11 @@
 package revokdhttp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
@@ -21,6 +23,7 @@ type tokenCookie struct {
 	raw      string               // the token in the cookie
 	hidden   bool                 // the cookie is marked, and was removed from the request
 	verifier *revokdauth.Verifier // verifies the token again after a logout
+	request  *http.Request        // as it came, with the cookie
 	outer    *tokenCookie         // the cookie found by an enclosing Protect middleware, or nil
 }
 
@@ -46,12 +49,33 @@ func hiddenToken(ctx context.Context, name string) string {
 	return ""
 }
 
+// removals returns the Set-Cookie values that delete c, whatever its Domain is, and if its Path covers uri.
+func (c *tokenCookie) removals(ctx context.Context, uri string) []string {
+	dead, namesake := setcookie.Dead{Name: c.name}, ""
+	for _, other := range c.request.CookiesNamed(c.name) {
+		if other.Value == c.raw {
+			dead.Count++
+		} else {
+			namesake = other.Value
+		}
+	}
+	dead.Count = max(dead.Count, 1) // an enclosing middleware may have hidden it
+	if namesake != "" {
+		_, err := c.verifier.Verify(ctx, namesake)
+		dead.BesideActive = err == nil
+	}
+
+	h := c.request.Header
+	host := cmp.Or(h.Get("X-Forwarded-Host"), c.request.Host)
+	return setcookie.Removals(strings.Join(h["Cookie"], ";"), host, uri, []setcookie.Dead{dead})
+}
+
 // clearRevokedCookies is called after a logout. It verifies the token in each of the request's token cookies again, and
-// adds a header to h that deletes the cookie if the token is now revoked.
+// adds the headers to h that delete the cookie if the token is now revoked.
 func clearRevokedCookies(ctx context.Context, h http.Header) {
 	for c, _ := ctx.Value(cookieKey{}).(*tokenCookie); c != nil; c = c.outer {
 		if _, err := c.verifier.Verify(ctx, c.raw); shouldClearCookie(err) {
-			h.Add("Set-Cookie", setcookie.Removal(c.name))
+			h["Set-Cookie"] = append(h["Set-Cookie"], c.removals(ctx, "/")...)
 		}
 	}
 }

@@ -25,16 +25,19 @@ const (
 	markMaxAge  = 400 * 24 * 3600  // in seconds, the most that browsers allow: the cookie may outlive its token
 )
 
-// dropCookie adds the header to h that deletes or marks the cookie name, which has the revoked token raw.
-func dropCookie(h http.Header, r *http.Request, c *client.Client, name, raw string) {
-	value := setcookie.Removal(name)
-	if isBackground(r) && mayBeReplaced(c, raw) {
-		value = markOf(name, raw).String()
+// dropCookie adds the headers to h that delete or mark a cookie with a revoked token.
+func dropCookie(h http.Header, c *client.Client, cookie *tokenCookie) {
+	r := cookie.request
+	var values []string
+	if setcookie.IsBackground(r.Header.Get("Sec-Fetch-Mode"), r.Header.Get("Accept")) && mayBeReplaced(c, cookie.raw) {
+		values = []string{markOf(cookie.name, cookie.raw).String()}
+	} else {
+		values = cookie.removals(r.Context(), r.RequestURI)
 	}
 
 	// Browsers apply Set-Cookie headers in order. Put the deletion first, so that it does not delete a new cookie that
 	// the application has already set.
-	h["Set-Cookie"] = append([]string{value}, h["Set-Cookie"]...)
+	h["Set-Cookie"] = append(values, h["Set-Cookie"]...)
 }
 
 // mayBeReplaced reports whether a new cookie may be on its way to the browser with the token raw, which may be forged.
@@ -55,16 +58,6 @@ func mayBeReplaced(c *client.Client, raw string) bool {
 	// Abs keeps a wrong clock from making a revocation recent for long.
 	ms, ok := verdict.Rule.Since()
 	return ok && time.Since(time.UnixMilli(ms)).Abs() < renewalTime
-}
-
-// isBackground reports whether r says that it does not load a page. Browsers send Sec-Fetch-Mode only over HTTPS and to
-// localhost, but they accept HTML for every page.
-func isBackground(r *http.Request) bool {
-	if mode := r.Header.Get("Sec-Fetch-Mode"); mode != "" {
-		return mode != "navigate"
-	}
-	accept := r.Header.Get("Accept")
-	return accept != "" && accept != "*/*" && !strings.Contains(accept, "text/html")
 }
 
 // loadsPage reports whether r says that it loads a page. Over plain HTTP, browsers send only the second header.

@@ -362,23 +362,64 @@ func TestMarkInNestedMiddleware(t *testing.T) {
 	})
 }
 
-// Only the named cookie is cleared, and only if it has Path=/ and no Domain. If its name begins with __Host- or
-// __Secure-, the header that clears it has the attribute Secure, as browsers require.
-func TestOnlyNamedRootCookieIsCleared(t *testing.T) {
+// Only the named cookie is cleared. If its name begins with __Host- or __Secure-, the headers that clear it have the
+// attribute Secure, as browsers require.
+func TestOnlyNamedCookieIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		h, value := protect(n, greet, session), "="+revokedToken(t, n)
 		// The token is revoked, so each request gets 401. The last argument names the cookie that must remain.
 		newBrowser(t, "theme=dark; Path=/", "session"+value+"; Path=/; Secure").want("two cookies", h, 401, "theme")
-		newBrowser(t, "session"+value+"; Path=/account").want("another Path", h, 401, "session")
-		newBrowser(t, "session"+value+"; Path=/; Domain=shop.example").want("a Domain", h, 401, "session")
 
 		for name, secure := range map[string]bool{"session": false, "__Host-id": true, "__Secure-id": true} {
 			w := newBrowser(t, name+value+"; Path=/").want(name, protect(n, greet, revokdhttp.Cookie(name)), 401, "")
-			if got := w.Result().Cookies(); len(got) != 1 || got[0].Secure != secure { // the jar ignores prefixes
-				t.Errorf("%s: Set-Cookie is %v, want one with Secure = %v", name, got, secure)
+			for _, c := range w.Result().Cookies() { // the jar ignores prefixes
+				if c.Name != name || c.Secure != secure || name == "__Host-id" && c.Domain != "" {
+					t.Errorf("%s: Set-Cookie is %v, want that name with Secure = %v", name, c, secure)
+				}
 			}
 		}
+	})
+}
+
+// A revoked cookie with a Domain or a Path is cleared too. A good cookie of the same name stays.
+func TestRevokedCookieLocksNobodyOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		atSite := func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.Host, r.RequestURI = site.Host, site.Path
+				h.ServeHTTP(w, r)
+			})
+		}
+		const wide = "; Path=/; Domain=shop.example"
+		home, revoked := atSite(protect(n, greet, session, revokdhttp.Optional())), "session="+revokedToken(t, n)
+
+		for _, c := range []struct {
+			name    string
+			cookies []string
+			want    string // the greeting after one refusal
+		}{
+			{"a Domain", []string{revoked + wide}, "hello "},
+			{"a Path", []string{revoked + "; Path=/account"}, "hello "},
+			{"before a new login's", []string{revoked + wide, "session=" + n.Token("ann") + "; Path=/"}, "hello ann"},
+		} {
+			b := newBrowser(t, c.cookies...)
+			for _, want := range []int{401, 200} {
+				var headers []string
+				for _, cookie := range b.jar.Cookies(site) {
+					headers = append(headers, "Cookie: "+cookie.String())
+				}
+				w := send(home, http.MethodGet, headers...)
+				b.jar.SetCookies(site, w.Result().Cookies())
+				if w.Code != want || want == 200 && w.Body.String() != c.want {
+					t.Errorf("%s: the page gives %d %q, want 401 and then %q", c.name, w.Code, w.Body, c.want)
+				}
+			}
+		}
+
+		logout := atSite(protect(n, revokdhttp.LogoutHandler(revokdauth.Logout), session))
+		newBrowser(t, "session="+n.Token("bob")+wide).want("a logout", logout, 204, "")
 	})
 }
 

@@ -56,9 +56,9 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // HTML. A refusal always clears the cookie after a block or a logout of the other devices, and for a minimum version,
 // which has no time.
 //
-// Only a cookie with Path=/, and neither Domain nor Partitioned, is cleared. Clear any other yourself, with the
-// attributes that you set it with, in [OnError] and your own logout handler. A cookie that OnError sets replaces the
-// cleared one. To clear nothing, read the cookie with [TokenFrom].
+// A refusal clears the cookie whatever its Domain and Path are, and a logout does if it has Path=/. Clear a Partitioned
+// one yourself, in [OnError] and your own logout handler. A cookie that OnError sets replaces the cleared one. To clear
+// nothing, read the cookie with [TokenFrom].
 //
 // If a login page redirects users who are logged in, put it behind [Optional], or the browser can loop between the two
 // pages. Show the form also in OnError, because Optional rejects an expired or invalid token:
@@ -107,7 +107,7 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 			raw, err := o.findToken(r)
 			raw = cmp.Or(raw, hiddenToken(ctx, o.cookie))
 			marked := o.cookie != "" && checkMark(w.Header(), r, o.cookie, raw)
-			guest := o.optional && marked
+			guest, sent := o.optional && marked, r
 			if guest {
 				r = withoutCookie(r, o.cookie)
 			}
@@ -119,10 +119,11 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
 			if o.cookie != "" && raw != "" {
-				ctx = (&tokenCookie{name: o.cookie, raw: raw, hidden: guest, verifier: v}).track(ctx)
+				cookie := &tokenCookie{name: o.cookie, raw: raw, hidden: guest, verifier: v, request: sent}
+				ctx = cookie.track(ctx)
 				// A guest's other requests may stay open for long, and the user may log in meanwhile.
 				if shouldClearCookie(err) || marked && (err != nil || guest && loadsPage(r)) {
-					dropCookie(w.Header(), r, c, o.cookie, raw)
+					dropCookie(w.Header(), c, cookie)
 				}
 			}
 

@@ -41,7 +41,7 @@ func (e *evaluation) deadCookies() (dead []setcookie.Dead) {
 			dead = append(dead, setcookie.Dead{Name: c.name, BesideActive: e.hasActiveCookie(c.name)})
 		}
 
-		// An invalid token with a Domain may be valid at a sibling site, and an expired one may be needed for a refresh.
+		// With a Domain, an invalid token may be valid at a sibling site. A script may need an expired one to refresh.
 		if c.answer == service.Revoked || c.answer == service.Expired && !background {
 			dead[i].Count++
 		}

@@ -139,7 +139,7 @@ func TestOnlyKnownProxiesGetSeveralRemovals(t *testing.T) {
 		"HAProxy with HTTP/2": {
 			[]string{uri, "https://127.0.0.1/a?b", host, "127.0.0.1", method, "GET"}, gone + "|" + gone + "a", "",
 		},
-		"attributes in the host and the path": {[]string{uri, "/; Secure", host, "a.b; Secure", method, "GET"}, gone, ""},
+		"injected attributes": {[]string{uri, "/; Secure", host, "a.b; Secure", method, "GET"}, gone, ""},
 	} {
 		h := f.ask(CheckPath, append(c.headers, "Cookie", "a="+f.mint("revoked"))...).Header
 		got, second := strings.Join(h["Set-Cookie"], "|"), h.Get("X-Revokd-Cookie-2")

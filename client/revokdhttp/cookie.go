@@ -67,7 +67,8 @@ func (c *tokenCookie) removals(ctx context.Context, uri string) []string {
 
 	h := c.request.Header
 	host := cmp.Or(h.Get("X-Forwarded-Host"), c.request.Host)
-	return setcookie.Removals(strings.Join(h["Cookie"], ";"), host, uri, []setcookie.Dead{dead})
+	r := setcookie.Request{Cookies: strings.Join(h["Cookie"], ";"), Host: host, URI: uri}
+	return setcookie.Removals(r, []setcookie.Dead{dead})
 }
 
 // clearRevokedCookies is called after a logout. It verifies the token in each of the request's token cookies again, and

@@ -19,6 +19,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -333,8 +334,9 @@ func (b *deployment) checkRoutes() {
 		earlier += name + ": https://shop.example/?token=" + bob + "\n"
 	}
 
+	counter := regexp.MustCompile(`revokd-\w{8}=1; Max-Age=60; Path=/; HttpOnly`)
 	removals := func(name string) string {
-		return strings.ReplaceAll("$/|$/; Domain=shop.example|$/orders|$/orders; Domain=shop.example",
+		return strings.ReplaceAll("$/|$/; Domain=shop.example|$/orders|$/orders; Domain=shop.example|counter|$/",
 			"$", name+"=; Max-Age=0; Path=")
 	}
 
@@ -389,7 +391,7 @@ func (b *deployment) checkRoutes() {
 		res := b.send(addr, "GET "+r.target+" HTTP/1.1\nHost: shop.example\n"+r.headers+"\n")
 		ok := res.StatusCode == r.status && (res.Header.Get("X-App") != "") == (r.status == 200)
 		for i := 0; i < len(r.want); i += 2 {
-			ok = ok && strings.Join(res.Header[r.want[i]], "|") == r.want[i+1]
+			ok = ok && counter.ReplaceAllString(strings.Join(res.Header[r.want[i]], "|"), "counter") == r.want[i+1]
 		}
 		if !ok {
 			b.Errorf("%.40s with %.40q: %s %v, want %d %q", r.target, r.headers, res.Status, res.Header, r.status, r.want)

@@ -66,15 +66,18 @@ func (e *evaluation) hasActiveCookie(name string) bool {
 // pass on all gets several. Our file for nginx asks for numbered headers, by sending X-Original-Host.
 func (e *evaluation) removalHeaders() (values []string, numbered bool) {
 	q, dead := &e.request, e.deadCookies()
+	r := setcookie.Request{Cookies: q.cookies, AlwaysCount: true}
 	switch {
 	case len(dead) == 0:
 		return nil, false
 	case q.originalHost != "":
-		return setcookie.Removals(q.cookies, q.originalHost, q.originalURI, dead), true
+		r.Host, r.URI, numbered = q.originalHost, q.originalURI, true
 	case q.forwardedHost != "" && q.forwardedMethod && q.originalURI == "":
-		return setcookie.Removals(q.cookies, q.forwardedHost, q.forwardedURI, dead), false
+		r.Host, r.URI = q.forwardedHost, q.forwardedURI
+	default:
+		return []string{setcookie.Removal(dead[0].Name)}, false
 	}
-	return []string{setcookie.Removal(dead[0].Name)}, false
+	return setcookie.Removals(r, dead), numbered
 }
 
 // setRemovals sets the headers that delete cookies.

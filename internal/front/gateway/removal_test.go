@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -23,7 +24,8 @@ import (
 // browser keeps the cookies of app.shop.test, and reaches the gateway as through Caddy.
 type browser struct {
 	*fixture
-	jar *cookiejar.Jar
+	jar    *cookiejar.Jar
+	isCurl bool // like curl 7.88, it heeds a removal only at the end of a response
 }
 
 func pageURL(path string) *url.URL {
@@ -34,7 +36,7 @@ func pageURL(path string) *url.URL {
 func newBrowser(f *fixture, cookies ...string) browser {
 	jar, _ := cookiejar.New(nil)
 	jar.SetCookies(pageURL("/"), (&http.Response{Header: http.Header{"Set-Cookie": cookies}}).Cookies())
-	return browser{f, jar}
+	return browser{fixture: f, jar: jar}
 }
 
 // get sends a request with this Sec-Fetch-Mode, and returns its status.
@@ -45,7 +47,12 @@ func (b browser) get(mode, path, fetchMode string) int {
 	}
 	res := b.ask(mode, "Cookie", strings.Join(pairs, "; "), "Sec-Fetch-Mode", fetchMode,
 		"X-Forwarded-Method", "GET", "X-Forwarded-Host", "app.shop.test:8443", "X-Forwarded-Uri", path+"?a=b")
-	b.jar.SetCookies(pageURL(path), res.Cookies())
+	cookies := res.Cookies()
+	for i, c := range cookies {
+		if !b.isCurl || c.MaxAge >= 0 || i == len(cookies)-1 {
+			b.jar.SetCookies(pageURL(path), cookies[i:i+1])
+		}
+	}
 	return res.StatusCode
 }
 
@@ -115,6 +122,14 @@ func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 		}
 	}
 
+	for attributes, want := range map[string]int{"; Path=/": 1, wide: 3} {
+		b := newBrowser(f, "r="+refresh+attributes)
+		b.isCurl = true
+		if got := b.refusals("/"); got != want {
+			t.Errorf("curl with %q is refused %d times, want %d", attributes, got, want)
+		}
+	}
+
 	b := newBrowser(f, "session="+expired+wide)
 	if got := b.get(CheckPath, "/api", "cors"); got != http.StatusUnauthorized || !b.has(expired) {
 		t.Errorf("fetch(expired cookie with a Domain) = %d, kept: %t; want 401 and kept", got, b.has(expired))
@@ -137,12 +152,14 @@ func TestOnlyKnownProxiesGetSeveralRemovals(t *testing.T) {
 			[]string{"X-Original-Uri", "/", "X-Original-Host", "shop.test"}, gone, gone + "; Domain=shop.test",
 		},
 		"HAProxy with HTTP/2": {
-			[]string{uri, "https://127.0.0.1/a?b", host, "127.0.0.1", method, "GET"}, gone + "|" + gone + "a", "",
+			[]string{uri, "https://127.0.0.1/a?b", host, "127.0.0.1", method, "GET"},
+			gone + "|" + gone + "a|counter|" + gone, "",
 		},
 		"injected attributes": {[]string{uri, "/; Secure", host, "a.b; Secure", method, "GET"}, gone, ""},
 	} {
 		h := f.ask(CheckPath, append(c.headers, "Cookie", "a="+f.mint("revoked"))...).Header
 		got, second := strings.Join(h["Set-Cookie"], "|"), h.Get("X-Revokd-Cookie-2")
+		got = regexp.MustCompile(`revokd-\w{8}=1; Max-Age=60; Path=/; HttpOnly`).ReplaceAllString(got, "counter")
 		if got != c.want || second != c.second {
 			t.Errorf("%s: Set-Cookie = %q and %q, want %q and %q", name, got, second, c.want, c.second)
 		}

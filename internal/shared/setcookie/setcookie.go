@@ -16,7 +16,7 @@ import (
 // These limits keep the headers within the 4 KiB that nginx reads of a response. A client could otherwise make a proxy
 // take a refusal for an outage.
 const (
-	MaxHeaders = 8   // in one response
+	maxHeaders = 8   // in one response
 	MaxName    = 128 // bytes of a cookie's name
 	maxDomain  = 100
 	maxPath    = 59 // too short to repeat a token
@@ -47,15 +47,23 @@ func removal(name, domain, path string) string {
 
 func hasPrefix(name, prefix string) bool { return strings.HasPrefix(strings.ToLower(name), prefix) }
 
-// Removals returns the Set-Cookie values for the refusal of a request for host and uri with this Cookie header.
+// Request is a request that is refused.
+type Request struct {
+	Cookies   string // its Cookie header
+	Host, URI string
+	// AlwaysCount asks for the counter also if one round has all removals, so that they take turns at being the last.
+	AlwaysCount bool
+}
+
+// Removals returns the Set-Cookie values that delete the dead cookies of r. dead must not be empty.
 //
-// Usually the first response deletes all dead cookies. If there is more to try, a cookie counts the rounds for a
-// minute. It is tied to the dead cookies, so the count begins anew when one of them is gone.
-func Removals(header, host, uri string, dead []Dead) []string {
+// Usually the first response deletes them all. For what is left to try, a cookie counts the rounds for a minute. It is
+// tied to the dead cookies, so the count begins anew when one of them is gone.
+func Removals(r Request, dead []Dead) []string {
 	id := fnv.New32a()
 	var alone, shared []Dead
 	for _, d := range dead {
-		values := Values(header, d.Name)
+		values := Values(r.Cookies, d.Name)
 		fmt.Fprint(id, d.Name, values)
 		if d.Count > 0 && len(values) > d.Count {
 			shared = append(shared, d)
@@ -64,7 +72,7 @@ func Removals(header, host, uri string, dead []Dead) []string {
 		}
 	}
 
-	domains, paths := domainsOf(host), pathsOf(uri)
+	domains, paths := domainsOf(r.Host), pathsOf(r.URI)
 	rounds := roundsOf(alone, domains, paths)
 
 	// A cookie that shares its name with a good one is sought in one domain at a time, so that the search ends before
@@ -78,19 +86,25 @@ func Removals(header, host, uri string, dead []Dead) []string {
 			rounds = append(rounds, roundsOf([]Dead{d}, order[i:i+1], paths)...)
 		}
 	}
-	if len(rounds) < 2 {
-		return slices.Concat(rounds...)
+	if len(rounds) == 1 && len(rounds[0]) == 1 {
+		return rounds[0]
 	}
 
-	counter, round := fmt.Sprintf("revokd-%08x", id.Sum32()), 0
-	for _, value := range Values(header, counter) {
+	counter, count := fmt.Sprintf("revokd-%08x", id.Sum32()), 0
+	for _, value := range Values(r.Cookies, counter) {
 		n, _ := strconv.ParseUint(value, 10, 16) // anything else begins anew
-		round = int(n) % len(rounds)
+		count = int(n)
 	}
-	return append(rounds[round], fmt.Sprintf("%s=%d; Max-Age=60; Path=/; HttpOnly", counter, round+1))
+	list := rounds[count%len(rounds)]
+	// curl 7.88 saves only the last removal of a response in its cookie file, so repeat each in turn.
+	last := list[count/len(rounds)%len(list)]
+	if len(rounds) > 1 || r.AlwaysCount {
+		list = append(list, fmt.Sprintf("%s=%d; Max-Age=60; Path=/; HttpOnly", counter, count+1))
+	}
+	return append(list, last)
 }
 
-// roundsOf returns the removals of the cookies in all these domains and paths, in rounds with room for the counter.
+// roundsOf returns the removals of the cookies in all these domains and paths, in rounds with room for two more.
 func roundsOf(dead []Dead, domains, paths []string) [][]string {
 	var list []string
 	for _, path := range paths {
@@ -103,7 +117,7 @@ func roundsOf(dead []Dead, domains, paths []string) [][]string {
 			}
 		}
 	}
-	return slices.Collect(slices.Chunk(list, MaxHeaders-1))
+	return slices.Collect(slices.Chunk(list, maxHeaders-2))
 }
 
 // Values returns the values of the cookies with this name in a Cookie header.

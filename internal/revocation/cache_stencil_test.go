@@ -354,7 +354,7 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 		want     int64
 	}{
 		{Settings{}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall},
-		{Settings{Skew: 20 * time.Second}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + 20*second},
+		{Settings{Skew: 2 * time.Second}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + 2*second},
 		{Settings{OneDate: true, LifetimeWithoutIAT: time.Minute}, `{"sub":"u","exp":%d}`, wall + 60*second},
 		{Settings{OneDate: true}, `{"sub":"u","exp":%d}`, 0},
 	} {
@@ -368,10 +368,10 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 
 		stats := NewTokenStats()
 		logout := &Request{Match: must(ParseMatch("sub=u"))}
-		for notes, date := range []int64{c.want / 1000, c.want/1000 + 1} {
+		for ahead, date := range []int64{c.want / 1000, c.want/1000 + 1} {
 			stats.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), 0, wall)
-			if got := stats.Survivors(table.Policy(), logout, ClassIssuedBefore, wall); len(got) != notes {
-				t.Errorf("Survivors() after %s = %v, want %d notes", fmt.Sprintf(c.layout, date), got, notes)
+			if got := stats.Lead(table.Policy(), logout, wall); (got > 0) != (ahead == 1) {
+				t.Errorf("Lead() after %s = %d, want one: %v", fmt.Sprintf(c.layout, date), got, ahead == 1)
 			}
 		}
 	}

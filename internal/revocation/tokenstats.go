@@ -232,6 +232,14 @@ func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *issuerSta
 	}
 }
 
+// appendEntries appends the entries of [TokenStats.entriesFor] to list. The caller holds s.mu.
+func (s *TokenStats) appendEntries(list []*issuerStats, p *Policy, m Match) []*issuerStats {
+	for _, t := range s.entriesFor(p, m) {
+		list = append(list, t)
+	}
+	return list
+}
+
 // anyEntry reports whether f is true for the entry of an issuer that m covers.
 func (s *TokenStats) anyEntry(p *Policy, m Match, f func(*issuerStats, *Settings) bool) bool {
 	s.mu.Lock()

@@ -9,15 +9,12 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	role, name := s.lackingRole(p, place.Match)
+	entries := s.appendEntries(make([]*issuerStats, 0, maxStatsIssuers), p, place.Match)
+	role, name := lackingRole(entries, p, place.Match)
 	if role < 0 {
 		return Note{}, false
 	}
 
-	var entries []*issuerStats
-	for _, t := range s.entriesFor(p, place.Match) {
-		entries = append(entries, t)
-	}
 	for _, m := range place.Also { // no note if one of the alternative matches can match a token
 		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyTokenMayMatch(entries, c) }) {
 			return Note{}, false
@@ -58,14 +55,8 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 
 // lackingRole looks for a claim of m that names a user, session, client or tenant, and that can match none of the
 // tokens seen. It returns which of the four that is, as an index in rolePlaces, and the claim. role is -1 if there is
-// no such claim. The caller holds s.mu.
-func (s *TokenStats) lackingRole(p *Policy, m Match) (role int, name string) {
-	var room [maxStatsIssuers]*issuerStats // on the stack, because every write comes here
-	entries := room[:0]
-	for _, t := range s.entriesFor(p, m) {
-		entries = append(entries, t)
-	}
-
+// no such claim.
+func lackingRole(entries []*issuerStats, p *Policy, m Match) (role int, name string) {
 	for _, c := range m.claims {
 		otherFormat := func(t *issuerStats) bool { return t.usersHaveOtherFormat(c) }
 		switch role := p.roleOfClaim(m, c.name); {

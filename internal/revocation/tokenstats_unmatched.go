@@ -13,11 +13,7 @@ func (s *TokenStats) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	var room [maxStatsIssuers]*issuerStats // on the stack, because every write calls Unmatched
-	entries := room[:0]
-	for _, t := range s.entriesFor(p, m) {
-		entries = append(entries, t)
-	}
+	entries := s.appendEntries(make([]*issuerStats, 0, maxStatsIssuers), p, m) // on the stack: every write comes here
 	if len(entries) == 0 {
 		return Note{NoteNoTokenSeen, "this node has seen no token yet to compare the ids with, and an id that is " +
 			"written otherwise than in the token matches nothing. To check one id, pass a token that has it to " +

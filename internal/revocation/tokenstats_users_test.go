@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -54,5 +55,42 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Two processes that have each seen one user id know together that it is no constant. The evidence survives a restart.
+func TestSharedIDAcrossProcesses(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	node, login := NewTokenStats(), match(t, "sub=login")
+	learn := func(token string) {
+		replica := NewTokenStats()
+		replica.Add(p, claims(t, datedPayload(token)), 0, t0)
+		node.Merge(p, replica.Report(), t0)
+		stored, _ := node.Marshal()
+		node = NewTokenStats()
+		node.Unmarshal(stored)
+	}
+
+	for _, c := range [][2]string{
+		{`"sub":"login","username":"ann"`, ""},
+		{`"sub":"login","username":"bob"`, ""},
+		{`"sub":"login","username":"cy"`, "username"},
+		{`"sub":"di"`, ""},
+	} {
+		learn(c[0])
+		if got := node.SharedID(p, login); got != c[1] {
+			t.Errorf("SharedID after %s = %q, want %q", c[0], got, c[1])
+		}
+	}
+}
+
+// The statistics that 0.10 has stored still open, with the fields that are gone.
+func TestStatsOfTheLastReleaseOpen(t *testing.T) {
+	p, stats := validPolicy(t, Policy{Together: true}), NewTokenStats()
+	stats.Unmarshal(fmt.Appendf(nil, `{"":{"Names":["sub"],"Forms":{"sub":1},"Dated":true,"Actors":{"Names":["sub"]},`+
+		`"Users":{"Any":1,"Many":1,"Switched":0},"Lengths":[0,0,65536,0,0,0],"Roles":[{"Used":["sub"],"Named":true}],`+
+		`"Kinds":[{"IDs":{"sub":1},"User":"sub","Until":%d,"Shared":%[1]d}]}}`, t0+hour))
+	if note, ok := stats.Lacking(p, Place{Match: match(t, "sub=ann@shop.test")}); !ok {
+		t.Errorf("Lacking of an address among numbers = %v, want a note", note)
 	}
 }

@@ -36,15 +36,15 @@ type ConfirmError struct {
 func (e *ConfirmError) Error() string { return e.Unwrap().Error() }
 func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Refusal, ErrConfirm) }
 
-// codeSigner makes and checks confirmation codes. A code consists of its expiry and an HMAC of that expiry, the caller
-// and the request. So nothing needs to be stored, and every node of the cluster accepts the codes of the others. Until
-// it expires, a code confirms any number of equal requests. The HMAC key is derived from Config.Key, which never
-// changes, so codes survive a rotation of the cluster's keys.
+// codeSigner makes and checks confirmation codes. A code consists of its expiry, the request's times, and an HMAC of
+// these, the caller and the request. So nothing needs to be stored, and every node of the cluster accepts the codes of
+// the others. Until it expires, a code confirms any number of equal requests. The HMAC key is derived from Config.Key,
+// which never changes, so codes survive a rotation of the cluster's keys.
 type codeSigner struct{ key [sha256.Size]byte }
 
 const (
-	codeExpiryBytes = 8  // bytes for the expiry in Unix milliseconds
-	codeMACBytes    = 12 // bytes of the hash
+	codeTimeBytes = 8  // bytes for a time in Unix milliseconds
+	codeMACBytes  = 12 // bytes of the hash
 )
 
 var codeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
@@ -64,6 +64,9 @@ func (c *codeSigner) sign(caller string, r *revocation.Request, ends int64) (str
 	}
 
 	b := binary.BigEndian.AppendUint64(nil, uint64(ends))
+	for _, at := range timesOf(r) {
+		b = binary.BigEndian.AppendUint64(b, uint64(*at))
+	}
 	h := hmac.New(sha256.New, c.key[:])
 	h.Write(b)
 	h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(caller))))
@@ -72,24 +75,57 @@ func (c *codeSigner) sign(caller string, r *revocation.Request, ends int64) (str
 	return codeEncoding.EncodeToString(append(b, h.Sum(nil)[:codeMACBytes]...)), nil
 }
 
-// verify reports whether a code belongs to the caller and the request and is still valid.
+// timesOf returns the times that are set in r.
+func timesOf(r *revocation.Request) []*int64 {
+	return slices.DeleteFunc([]*int64{&r.IssuedBefore, &r.ExpiresAt}, func(at *int64) bool { return *at == 0 })
+}
+
+// verify reports whether a code belongs to the caller and the request and is still valid. The request's times may have
+// moved on by up to [ConfirmTime], because a caller computes "in an hour" anew when it repeats the request.
 func (c *codeSigner) verify(code, caller string, r *revocation.Request, now int64) bool {
+	first := *r
+	times := timesOf(&first)
 	b, err := codeEncoding.DecodeString(code)
-	if err != nil || len(b) != codeExpiryBytes+codeMACBytes {
+	if err != nil || len(b) != (1+len(times))*codeTimeBytes+codeMACBytes {
 		return false
 	}
+	for i, at := range times {
+		signed := int64(binary.BigEndian.Uint64(b[(1+i)*codeTimeBytes:]))
+		if *at < signed || *at > signed+ConfirmTime.Milliseconds() {
+			return false
+		}
+		*at = signed
+	}
+
 	ends := int64(binary.BigEndian.Uint64(b))
-	want, err := c.sign(caller, r, ends)
+	want, err := c.sign(caller, &first, ends)
 	return err == nil && hmac.Equal([]byte(want), []byte(code)) && now < ends
 }
 
-// checkConfirmation refuses a request that denies every token, or every token of an issuer, unless code is a valid
+// checkConfirmation refuses requests[i] if it denies every token, or every token of an issuer, unless code is a valid
 // confirmation code for it. A typing error must not log out everybody.
-func (g *Gate) checkConfirmation(by *Caller, r *revocation.Request, code string) error {
-	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock || g.isValidCode(code, by.ID, r) {
+func (g *Gate) checkConfirmation(by *Caller, requests []revocation.Request, i int, code string) error {
+	r := &requests[i]
+	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock {
 		return nil
 	}
-	return g.fillConfirmError(by.ID, r, &ConfirmError{Effect: describeEffect(r)})
+
+	// A call has one code, so a block and its logout are confirmed together.
+	effect := describeEffect(r)
+	if isBlockWithLogout(requests) {
+		r = &requests[0]
+		effect = describeEffect(r) + ", and for good those issued before now"
+	}
+	if g.isValidCode(code, by.ID, r) {
+		return nil
+	}
+	return g.fillConfirmError(by.ID, r, &ConfirmError{Effect: effect})
+}
+
+// isBlockWithLogout reports whether the requests of a call are a block, and a cutoff for the same tokens.
+func isBlockWithLogout(r []revocation.Request) bool {
+	return len(r) == 2 && r[0].Action == revocation.Block && r[1].Action == revocation.Revoke && r[1].Cutoff &&
+		r[1].Match.Contains(r[0].Match)
 }
 
 func (g *Gate) isValidCode(code, id string, r *revocation.Request) bool {
@@ -131,6 +167,8 @@ func describeEffect(r *revocation.Request) string {
 	}
 
 	switch {
+	case r.Action == revocation.Block && r.ExpiresAt != 0:
+		return tokens + ", old or new, until " + time.UnixMilli(r.ExpiresAt).UTC().Format(time.RFC3339)
 	case r.Action == revocation.Block:
 		return tokens + ", old or new, until it is unblocked"
 	case r.Below != nil:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
 )
@@ -52,6 +53,31 @@ func TestConfirmationCodeNeedsTheClustersKey(t *testing.T) {
 	}
 }
 
+// A relative time has moved on when the request is repeated. Any other time makes it another request.
+func TestConfirmationCodeFollowsRelativeTimes(t *testing.T) {
+	g := testGate(t, Config{})
+	at := func(d time.Duration) int64 { return noon.Add(d).UnixMilli() }
+	code := askedFor(t, g, revocation.Request{IssuedBefore: at(-time.Hour), ExpiresAt: at(time.Hour)}).Code
+
+	for name, c := range map[string]struct {
+		cutoff, end int64
+		want        error
+	}{
+		"the same times":    {at(-time.Hour), at(time.Hour), nil},
+		"both moved on":     {at(-time.Hour + ConfirmTime), at(time.Hour + ConfirmTime), nil},
+		"a later cutoff":    {at(-time.Hour+ConfirmTime) + 1, at(time.Hour), ErrConfirm},
+		"a later end":       {at(-time.Hour), at(time.Hour+ConfirmTime) + 1, ErrConfirm},
+		"an earlier end":    {at(-time.Hour), at(time.Hour) - 1, ErrConfirm},
+		"the cutoff at now": {0, at(time.Hour), ErrConfirm},
+		"no end":            {at(-time.Hour), 0, ErrConfirm},
+	} {
+		r := revocation.Request{IssuedBefore: c.cutoff, ExpiresAt: c.end}
+		if err := enter(t, g, &Caller{Remote: true, Admin: true}, r, code); !errors.Is(err, c.want) {
+			t.Errorf("Enter(%s) = %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 // The caller decides by the description whether to confirm.
 func TestConfirmationDescribesTheEffect(t *testing.T) {
 	g := testGate(t, Config{})
@@ -60,6 +86,9 @@ func TestConfirmationDescribesTheEffect(t *testing.T) {
 		"every token of every issuer issued before now":                {},
 		"every token of the issuer issued before 2026-11-02T12:00:00Z": {Match: issuer, IssuedBefore: noon.UnixMilli()},
 		"every token of the issuer, old or new, until it is unblocked": {Match: issuer, Action: revocation.Block},
+		"every token of the issuer, old or new, until 2026-11-02T12:00:00Z": {
+			Match: issuer, Action: revocation.Block, ExpiresAt: noon.UnixMilli(),
+		},
 		"every token of the issuer whose claim ver is below 3, missing or not an integer": {
 			Match: issuer, Below: &revocation.Below{Claim: "ver", Value: 3},
 		},

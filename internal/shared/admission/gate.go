@@ -70,7 +70,7 @@ func (g *Gate) Enter(
 		err := by.authorize(g.cfg.Table.Policy(), &requests[i])
 		// A withdrawal (the undoing of a revocation) is confirmed later, by Ticket.ConfirmWithdrawal.
 		if err == nil && requests[i].Action != revocation.Withdraw {
-			err = g.checkConfirmation(by, &requests[i], code)
+			err = g.checkConfirmation(by, requests, i, code)
 		}
 		if err != nil {
 			if refused == nil {

@@ -62,7 +62,7 @@ func (t *Table) Plan(r Request, o PlanOptions) (Plan, error) {
 	if _, scopedToIssuer := r.Within.Get("iss"); scopedToIssuer && p.Together {
 		notes = nil // they advise against naming iss, which this credential must do
 	}
-	if len(r.Keep) > 2*MaxKeeps { // exempting one token can take two matches
+	if len(r.Keep) > 3*MaxKeeps { // exempting one token can take three matches
 		return Plan{}, &FieldError{Field: "keep", Kind: "too_large", ValueKind: "array", Limit: "at most 8"}
 	}
 

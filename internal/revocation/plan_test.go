@@ -288,16 +288,16 @@ func TestSessionCutoffCanExemptOnlyAToken(t *testing.T) {
 	wantFieldError(t, err, "keep", "not_allowed")
 }
 
-// A request may have two matches for each of MaxKeeps exempt tokens, and no more.
+// A request may have three matches for each of MaxKeeps exempt tokens, and no more.
 func TestPlanRefusesMoreThanMaxKeepsExemptions(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	keeping := func(n int) Request {
 		return Request{Match: match(t, "iss=i,sub=u"), Keep: slices.Repeat([]Match{match(t, "jti=1")}, n)}
 	}
 
-	_, err := table.Plan(keeping(2*MaxKeeps+1), bothClocks(t0))
+	_, err := table.Plan(keeping(3*MaxKeeps+1), bothClocks(t0))
 	wantFieldError(t, err, "keep", "too_large")
-	if _, err := table.Plan(keeping(2*MaxKeeps), bothClocks(t0)); err != nil {
+	if _, err := table.Plan(keeping(3*MaxKeeps), bothClocks(t0)); err != nil {
 		t.Errorf("Plan(the matches of MaxKeeps exemptions) = %v, want no error", err)
 	}
 }

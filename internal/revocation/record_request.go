@@ -64,7 +64,7 @@ type Below struct {
 	Value int64  // the lowest value that is still accepted
 }
 
-// MaxKeeps is how many tokens or sessions a request may exempt. Each takes one or two matches in Request.Keep.
+// MaxKeeps is how many tokens or sessions a request may exempt. Each takes up to three matches in Request.Keep.
 const MaxKeeps = 8
 
 // Attachment is a value that is stored with a revocation, such as the value of a Redis key. [Table.Attached] reads it

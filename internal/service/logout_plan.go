@@ -162,11 +162,11 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	p.requests = []WriteRequest{req}
 
 	// The cutoff also covers the refresh token, if that names the same user.
-	tokens := []*revocation.Claims{c}
+	tokens := []*requestToken{t}
 	if refresh := p.verifyRefreshToken(ctx, logout); refresh != nil {
 		refreshUser, err := userOf(p.policy, refresh.Claims, logout.UserClaim)
 		if err == nil && sameMatch(refreshUser, user) {
-			tokens = append(tokens, refresh.Claims)
+			tokens = append(tokens, refresh)
 		} else {
 			p.handleForeignRefresh(c, refresh, logout.Scope)
 		}
@@ -174,13 +174,14 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 
 	// Make the cutoff last as long as the tokens at hand, and revoke or exempt each. Refuse a token whose time of issue
 	// is unknown, because a cutoff would then reject all later logins too.
-	for _, c := range tokens {
+	for _, t := range tokens {
+		c := t.Claims
 		if _, dated := p.policy.IssuedAt(c); !dated {
 			return node.ErrLockout
 		}
 		extendToExpiryOf(&p.requests[0].Request, c)
 		if logout.Scope == LogoutOtherDevices {
-			p.exempt(c)
+			p.exempt(t)
 		} else {
 			p.mustRevoke = append(p.mustRevoke, c)
 			p.endJTI(c)
@@ -211,10 +212,11 @@ func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *request
 			"claim that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
 }
 
-// exempt adds the session of c, or else c itself, to the exemptions of the user's cutoff, p.requests[0]. If that is not
+// exempt adds the session of t, or else t itself, to the exemptions of the user's cutoff, p.requests[0]. If that is not
 // possible, it adds a note instead.
-func (p *logoutPlan) exempt(c *revocation.Claims) {
-	exemptions, err := p.policy.LogoutKeep(c)
+func (p *logoutPlan) exempt(t *requestToken) {
+	c := t.Claims
+	exemptions, err := p.writer.logoutKeep(t)
 	switch {
 	case err != nil:
 		p.notes = append(p.notes, exemptionIgnoredNote(refusal.Of(err).Message))

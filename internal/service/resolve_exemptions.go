@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"slices"
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
@@ -46,7 +47,8 @@ func (w *Writer) exemptionMatches(
 			return nil, nil, err
 		}
 		matches, err := w.node.Policy().Keep(t.Claims)
-		return matches, t.Claims, err
+		kept := &requestToken{t.Claims, exemption.Value, revocation.IsRefresh(t.Claims)}
+		return append(matches, w.successorsOf(kept)...), t.Claims, err
 	}
 
 	m, err := w.exemptionByID(exemption, cutoff)
@@ -55,6 +57,26 @@ func (w *Writer) exemptionMatches(
 		err = fillSyntheticToken(claims, m, w.node.Now(), w.node.Now()) // issued now, so that no cutoff applies
 	}
 	return []revocation.Match{m}, claims, err
+}
+
+// logoutKeep returns the matches that exempt the device with the token t from the logout of the other devices.
+func (w *Writer) logoutKeep(t *requestToken) ([]revocation.Match, error) {
+	matches, err := w.node.Policy().LogoutKeep(t.Claims)
+	renewed := w.node.Table().KeepRenewal(t.Claims, overlapWindow, maxSigningDelay, w.node.Now())
+	return slices.Concat(matches, renewed, w.successorsOf(t)), err
+}
+
+// successorsOf returns the match for the session that the rotation of t starts, if t is a refresh token without one.
+// The device may hold the tokens of that session already. A rotation may still be on its way to this node, so any other
+// rotation is reason enough.
+func (w *Writer) successorsOf(t *requestToken) []revocation.Match {
+	table, now := w.node.Table(), w.node.Now()
+	payload := func() []byte { return payloadOf(t.raw) }
+	end, ok := table.EndSuccessors(t.Claims, payload, t.refresh && table.HasMarks(now), now)
+	if !ok || end.Cutoff { // with Cutoff, other logins have the same jti, and so the same session
+		return nil
+	}
+	return []revocation.Match{end.Match}
 }
 
 // exemptionByID returns the match for a session or a jti, with the issuer of the cutoff.

@@ -129,7 +129,7 @@ func (w *Writer) overtaken(r *recentRotation) bool {
 	}
 
 	_, steps := w.node.Explain(c)
-	overlaps := false
+	overlaps, exempts := false, true
 	for _, s := range steps {
 		switch {
 		case s.Result != revocation.StepRevokes:
@@ -137,7 +137,29 @@ func (w *Writer) overtaken(r *recentRotation) bool {
 			return false
 		case s.Class == revocation.ClassIssuedBefore:
 			overlaps = overlaps || s.Found.Value <= r.at+maxSigningDelay.Milliseconds()
+			exempts = exempts && s.HasExemptions
 		}
 	}
-	return overlaps
+	return overlaps && (!exempts || !w.goesOn(r))
+}
+
+// goesOn reports whether the session of r goes on although a cutoff revokes r.successor, which lacks the iat by which a
+// logout exempts a short session id (see [revocation.Policy.LogoutKeep]).
+func (w *Writer) goesOn(r *recentRotation) bool {
+	table, policy, now := w.node.Table(), w.node.Policy(), w.node.Now()
+
+	// Try each iat that the new refresh token may have. The application's clock may be behind, too.
+	at := r.at - policy.Settings(r.successor.Issuer()).Backdated.Milliseconds()
+	for iat := at - maxSigningDelay.Milliseconds(); iat <= at+maxSigningDelay.Milliseconds(); iat += 1000 {
+		c := r.successor.Copy()
+		setErr := c.Set(revocation.IAT, revocation.Int(iat/1000))
+		next, err := policy.Refresh(c, func() []byte { return nil })
+		if setErr == nil && err == nil && table.CheckRefresh(&next, now).Status == revocation.Active {
+			return true
+		}
+	}
+
+	// If that token has been spent, a logout may name its successor, and the check of that later rotation decides.
+	mark, _ := table.HeldMark(&r.refresh, now)
+	return revocation.MarkOf(mark.Value).Generation-1 > r.refresh.Generation
 }

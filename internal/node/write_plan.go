@@ -73,8 +73,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	return plan, nil
 }
 
-// fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits r to the tokens
-// seen so far, and changes it accordingly. The times are in Unix milliseconds.
+// fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits r to the
+// tokens seen so far, and changes it accordingly. The times are in Unix milliseconds.
 func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
 	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: n.tokenStats.trusted}
 	plan, err := n.table.Plan(*r, opts)

@@ -24,7 +24,8 @@ func (n *Node) refuseHarm(r *revocation.Request, main revocation.Revocation, by 
 	case claim != "" && n.tokenStats.reliablyShows(by, shared):
 		return &revocation.FieldError{Field: "sub", Kind: "not_allowed", Limit: "all users' tokens have this id, so " +
 			"nothing was written: start the nodes with --user-claim " + claim + " (user_claim in an issuers file)"}
-	case r.IssuedBefore == 0 && r.Token == nil && locksOut(n.tokenStats.all) && n.tokenStats.reliablyShows(by, locksOut):
+	case r.IssuedBefore == 0 && r.Token == nil && locksOut(n.tokenStats.all) &&
+		n.tokenStats.reliablyShows(by, locksOut):
 		return ErrLockout
 	}
 	return nil

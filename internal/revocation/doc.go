@@ -85,5 +85,5 @@
 //	parts*        auxiliary records: exemptions, the wildcard index, withdrawals
 //	attachment*   the values of Redis keys
 //	cache*        how long libraries may cache a verdict, the invalidation log, and the source of their filter
-//	rotation.go   refresh token rotation
+//	rotation*     refresh token rotation
 package revocation

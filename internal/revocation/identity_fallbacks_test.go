@@ -293,13 +293,13 @@ func TestGinJWTUserDoesNotDependOnOrderOfSetters(t *testing.T) {
 // "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it TokenStats must notice that the
 // tokens name no user at all, so that the revocation of a user gets a warning.
 func TestTokenStatsFindNoUserInIdentityWithoutOrigIAT(t *testing.T) {
-	// Each token maps to whether it lacks a user. lackingRole returns a negative role if none is lacking.
+	// Each token maps to whether it lacks a user.
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
 		table, stats := newTable(t, oneDomainPolicy), NewTokenStats()
 		stats.Add(table.Policy(), datedClaims(t, claims), 0, t0)
-		if role, _ := stats.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
+		if _, lacks := stats.Lacking(table.Policy(), Place{Match: match(t, "sub=bob")}); lacks != want {
 			t.Errorf("after seeing %s, TokenStats finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}

@@ -4,12 +4,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 // Many applications put the user's id, or a constant, into jti or sid. A deny of such an id alone would also revoke the
 // tokens of other users and of later logins, and an exemption would also cover other devices. This file decides how far
-// a logout relies on an id. It judges an id only by the token, so that every node decides alike.
+// a logout relies on an id. It looks only at the token, so that every node decides alike.
 
 // uniqueness says how likely a token id or session id is to be unique, judging by its value.
 type uniqueness uint8
@@ -195,31 +194,6 @@ func (p *Policy) LogoutKeep(c *Claims) ([]Match, error) {
 		matches = append(matches, session.withClaim(authTime, Int(r.loginTime)))
 	}
 	return matches, err
-}
-
-// KeepRenewal returns what [Policy.LogoutKeep] lacks if c has a short session id, and a rotation has replaced c within
-// the time recent: the matches for the tokens that were signed up to delay after that rotation. It does not exempt the
-// whole session, because other logins may share the id.
-func (t *Table) KeepRenewal(c *Claims, recent, delay time.Duration, now int64) []Match {
-	p := t.Policy()
-	session, idKind, _ := p.sessionAndUniqueness(c)
-	r, err := p.Refresh(c, func() []byte { return nil })
-	if idKind != idShort || err != nil {
-		return nil
-	}
-	mark, _ := t.HeldMark(&r, now)
-	rotated := int64(MarkOf(mark.Value).Second)
-	issued, _ := p.IssuedAt(c)
-	if mark.Class == 0 || rotated*1000 <= issued || rotated*1000 < now-recent.Milliseconds() {
-		return nil
-	}
-
-	var matches []Match
-	first := rotated - int64(p.settings(c.Issuer()).Backdated/time.Second)
-	for iat := first; iat <= first+int64(delay/time.Second); iat++ {
-		matches = append(matches, session.withClaim(IAT, Int(iat)))
-	}
-	return matches
 }
 
 // exemptionMatches returns the matches that exempt the session of c from a cutoff, or else the token itself. If strict

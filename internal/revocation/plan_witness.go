@@ -41,9 +41,8 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 		if user == 0 || len(entry.Kinds) == 0 {
 			continue
 		}
-		for i := range s.recent.refresh {
-			r := &s.recent.refresh[i]
-			if r.entry == entry && w.misses(p, &r.kind) && s.recent.belongsTo(r, user) && t.isActive(r, now) {
+		for _, r := range s.recent.refreshOf(entry, user) {
+			if w.misses(p, &r.kind) && t.isActive(r, now) {
 				return w.refreshAdvice(p, &r.kind)
 			}
 		}
@@ -53,8 +52,8 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 			switch {
 			case k.Until < now, k.Shared < now && k.holder != user, k.Issuer.isOtherIssuer(w.Match):
 			// 0.10 does not report Newest, so its tokens count as just issued.
-			case w.CutAt != 0 && k.tooFarAhead() && cmp.Or(k.Newest, now+k.Lead-MaxRounding.Milliseconds()) >= w.CutAt &&
-				(!k.mayBeLinks() || !entry.hasKindWithSub()):
+			case w.CutAt != 0 && k.tooFarAhead() && (!k.mayBeLinks() || !entry.hasKindWithSub()) &&
+				cmp.Or(k.Newest, now+k.Lead-MaxRounding.Milliseconds()) >= w.CutAt:
 				cause = "tokens are dated over 5 s ahead of the node's clock, so the user's newest ones may stay " +
 					"valid: " + FastClockAdvice
 			case w.Token == nil && w.misses(p, &k) && t.namelessWitness(s, entry, &k, w, now):
@@ -115,17 +114,15 @@ func (t *Table) namelessWitness(s *TokenStats, entry *issuerStats, k *tokenKind,
 // loginWitness is [Table.Witness] for the logout of c's session. The caller holds s.mu.
 func (t *Table) loginWitness(s *TokenStats, c *Claims, now int64) string {
 	settings, entry := s.entryOf(t.Policy(), c)
-	user, own := settings.tokenIDs(c).user, settings.hasSession(c)
-	for i := range s.recent.refresh {
-		r := &s.recent.refresh[i]
-		theirs := r.session != 0
+	for _, r := range s.recent.refreshOf(entry, settings.tokenIDs(c).user) {
+		theirs, own := r.session != 0, settings.hasSession(c)
 		// Where there are other kinds too, as after sid was added to the logins, c need not belong with r.
 		otherKind := func(o tokenKind) bool {
 			likeR := o.hasSession(settings) == theirs
 			return o.Until >= now-sharedTTL && (o.Refresh && !likeR || !o.Refresh && likeR && theirs != own)
 		}
-		if r.entry == entry && (!theirs || !own) && s.recent.belongsTo(r, user) && r.mayHaveYielded(settings, c) &&
-			!slices.ContainsFunc(entry.Kinds, otherKind) && t.isActive(r, now) {
+		if (!theirs || !own) && r.mayHaveYielded(settings, c) && !slices.ContainsFunc(entry.Kinds, otherKind) &&
+			t.isActive(r, now) {
 			return "the refresh token of this login stays valid: " + RefreshAdvice +
 				". If you end it yourself, pass the access token in its place"
 		}

@@ -22,8 +22,8 @@ func witnessAt(t *testing.T, p *Policy, s *TokenStats, r *Request, now int64) st
 	return newTable(t, *p).Witness(s, Intent{Request: r, CutAt: now + p.Default.Skew.Milliseconds() + 1}, now)
 }
 
-// The tokens of one user move the cutoffs for about a minute, and fail nobody else's logout. Those of several users move
-// them for about ten minutes, and fail logouts while they lie ahead, also at a peer and after a restart.
+// The tokens of one user move the cutoffs for about a minute, and fail nobody else's logout. Those of several users
+// move them for about ten minutes, and fail logouts while they lie ahead, also at a peer and after a restart.
 func TestEvidenceOfAFastClockEnds(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	r := &Request{Match: match(t, "sub=7")}

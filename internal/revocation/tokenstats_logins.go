@@ -62,11 +62,21 @@ func appendRecent[T any](list []T, v T) []T {
 	return append(list[max(len(list)-maxRecentTokens+1, 0):], v)
 }
 
-// belongsTo reports whether r is a token of the user with this hash, as it says itself, or an access token of its
-// session does.
-func (l *recentTokens) belongsTo(r *refreshToken, user uint64) bool {
-	return user != 0 && (r.user == user || r.user == 0 && r.session != 0 &&
-		slices.ContainsFunc(l.access, func(a tokenIDs) bool { return a.session == r.session && a.user == user }))
+// refreshOf returns the refresh tokens in the entry t of the user with this hash, whom they name themselves, or an
+// access token of their session does.
+func (l *recentTokens) refreshOf(t *issuerStats, user uint64) (list []*refreshToken) {
+	sessions := map[uint64]bool{}
+	for _, a := range l.access {
+		if a.user == user {
+			sessions[a.session] = true
+		}
+	}
+	for i := range l.refresh {
+		if r := &l.refresh[i]; r.entry == t && user != 0 && (r.user == user || r.user == 0 && sessions[r.session]) {
+			list = append(list, r)
+		}
+	}
+	return list
 }
 
 // mayHaveYielded reports whether the access token c may be from the same login as r: it is for the same client, lives

@@ -155,7 +155,8 @@ func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
 		// The tokens have rounded ids, and the request may have the exact one.
-		if s.anyEntry(p, m, func(t *issuerStats, s *Settings) bool { return t.Rounded && c.name == s.roleClaims()[0] }) {
+		rounded := func(t *issuerStats, s *Settings) bool { return t.Rounded && c.name == s.roleClaims()[userRole] }
+		if s.anyEntry(p, m, rounded) {
 			if isExactFloatText(c.value) {
 				continue
 			}

@@ -33,7 +33,9 @@ func (s *TokenStats) ReportAt(now int64) []byte {
 
 	all := make(map[string]*issuerReport, len(s.issuers))
 	for name, t := range s.issuers {
-		all[name] = &issuerReport{issuerStats: *t, Others: t.otherNames, Complete: t.otherNamesValid, Whole: t.integerClaims}
+		all[name] = &issuerReport{
+			issuerStats: *t, Others: t.otherNames, Complete: t.otherNamesValid, Whole: t.integerClaims,
+		}
 		if t.Rounding.Lead != 0 || slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.Ahead }) {
 			all[name].Now = now
 		}

@@ -93,8 +93,9 @@ func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
 				t.Errorf("round %d: the node's warnings differ from the replica's:\n got %s\nwant %s", round, got, want)
 			}
 			// Otherwise reports would never arrive, or never end.
-			if news := [2]bool{node.Version() != before[0], replica.Version() != before[1]}; news != [2]bool{round == 0} {
-				t.Errorf("round %d: the Version of node and replica changed = %v, want only the node's, once", round, news)
+			news := [2]bool{node.Version() != before[0], replica.Version() != before[1]}
+			if want := [2]bool{round == 0, false}; news != want {
+				t.Errorf("round %d: the Version of node and replica has changed: %v, want %v", round, news, want)
 			}
 		}
 	})

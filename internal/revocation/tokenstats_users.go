@@ -69,8 +69,8 @@ func (s *TokenStats) SharedID(p *Policy, m Match) (claim string) {
 		id := userIn(m, p.settings(issuer))
 		for name, people := range t.Users.People {
 			if len(people) == minPeople && p.settings(issuer).UserClaim == "" && p.isForAllOfSub(m) &&
-				idTagOf(id) == t.Users.Sole && (!profileClaimPattern.MatchString(name) || placeholderPattern.MatchString(id)) &&
-				(claim == "" || compareByIDLikelihood(name, claim) < 0) {
+				idTagOf(id) == t.Users.Sole && (claim == "" || compareByIDLikelihood(name, claim) < 0) &&
+				(!profileClaimPattern.MatchString(name) || placeholderPattern.MatchString(id)) {
 				claim = name
 			}
 		}
@@ -93,8 +93,8 @@ var outrankedIDClaims = slices.DeleteFunc(slices.Clone(fallbacks[placeUser].late
 })
 
 // SameUser returns further matches that r needs to reach all tokens of a user whose id is in one of outrankedIDClaims.
-// A request by id gets them once the tokens have shown such a claim beside a profile claim. It also gets those for which
-// isBlocked is true, unless the tokens have shown that claim beside another id.
+// A request by id gets them once the tokens have shown such a claim beside a profile claim. An unblock also gets those
+// for which isBlocked is true, unless the tokens have shown that claim beside another id.
 func (s *TokenStats) SameUser(p *Policy, r *Request, isBlocked func(Match) bool) (also []Match) {
 	iss, _ := r.Match.Get("iss")
 	if !p.isForAllOfSub(r.Match) || p.settings(iss.s).UserClaim != "" {
@@ -103,7 +103,9 @@ func (s *TokenStats) SameUser(p *Policy, r *Request, isBlocked func(Match) bool)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	others := Match{claims: slices.DeleteFunc(slices.Clone(r.Match.claims), func(c claim) bool { return c.name == "sub" })}
+	others := Match{
+		claims: slices.DeleteFunc(slices.Clone(r.Match.claims), func(c claim) bool { return c.name == "sub" }),
+	}
 	for _, name := range outrankedIDClaims {
 		id, _ := r.Match.Get("sub")
 		outranked, beside := false, false

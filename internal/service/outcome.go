@@ -29,9 +29,10 @@ type intent struct {
 
 // intentOf returns the intent of a single write request, which was resolved to r.
 func intentOf(by *access.Caller, req *WriteRequest, r *revocation.Request) *intent {
+	_, byKey := r.Match.Get(revocation.HeaderKID) // services may still accept a key that has left the key set
 	blocks := r.Action == revocation.Block || r.Action == revocation.Unblock
 	in := &intent{
-		caller: by, mustMatch: blocks, allOfUser: r.Action == revocation.Block && req.Target == ByWho,
+		caller: by, mustMatch: blocks && !byKey, allOfUser: r.Action == revocation.Block && req.Target == ByWho,
 		cutsOffNow: r.IssuedBefore == 0,
 	}
 	if r.Action == revocation.Revoke && r.Token != nil && in.cutsOffNow && r.Below == nil && len(r.Keep) == 0 {

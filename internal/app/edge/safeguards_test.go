@@ -26,8 +26,8 @@ func voidNotes(r apitest.Reply) (text string) {
 	return text
 }
 
-// A node remembers which claims occur in the tokens that it checks. A write that can match no such token succeeds, but
-// its response has a warning (a "void" note) that says why.
+// A node remembers which claims occur in the tokens that it checks. A write that can match no such token is stored. A
+// revocation gets a warning (a "void" note) that says why, and a block or unblock fails with that text.
 func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 	t.Parallel()
 	who := func(ids string) string { return `{"who":{"issuer":"` + apitest.AppIssuer + `",` + ids + `}}` }
@@ -40,6 +40,7 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 		method, body string // the write
 		wantNote     string // a part of the note; empty: there is none
 		revoked      bool   // whether the write revokes the token
+		fails        bool   // with the note's text, in place of the note
 	}{
 		{method: "Revoke", body: who(`"user":"7"`)}, // no token yet
 		{token: `{"sub":"8"}`, method: "Revoke", body: who(`"user":"7"`)},
@@ -47,8 +48,8 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 			token: `{"ID":"7"}`, method: "Revoke", body: who(`"user":"7"`),
 			wantNote: "void_claim: no token that this node has seen names a user",
 		},
-		{token: `{"ID":"7"}`, method: "Block", body: who(`"user":"7"`), wantNote: "set user_claim"},
-		{token: `{"ID":"7"}`, method: "Unblock", body: who(`"user":"7"`)},
+		{token: `{"ID":"7"}`, method: "Block", body: who(`"user":"7"`), wantNote: "set user_claim", fails: true},
+		{token: `{"ID":"7"}`, method: "Unblock", body: who(`"user":"7"`), wantNote: "set user_claim", fails: true},
 		{token: `{"ID":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`), revoked: true},
 		{
 			token: `{"sub":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`),
@@ -78,6 +79,7 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 
 		// An unknown key id gets a note, and so does a pattern in place of an issuer's name.
 		{method: "Revoke", body: key(devissuer.Name, "k9"), wantNote: "void_key"},
+		{method: "Block", body: key(devissuer.Name, "k9"), wantNote: "void_key"},
 		{method: "Revoke", body: key(apitest.AppIssuer, "k9")}, // a secret signs under any key id
 		{method: "Revoke", body: `{"who":{"issuer":"https://*.example","user":"7"}}`, wantNote: "void_issuer"},
 	} {
@@ -93,11 +95,14 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 			}
 
 			r := f.Post(c.method, c.body)
-			got := voidNotes(r)
+			got, wantCode := voidNotes(r), "ok"
+			if c.fails {
+				got, wantCode = r.Text, "failed_precondition"
+			}
 			unwantedNote := c.wantNote == "" && got != ""
-			if r.Code != "ok" || unwantedNote || !strings.Contains(got, c.wantNote) {
-				t.Errorf("%s = %s %s with the void notes %q, want ok with %q", c.method, r.Code, r.Text, got,
-					c.wantNote)
+			if r.Code != wantCode || unwantedNote || !strings.Contains(got, c.wantNote) {
+				t.Errorf("%s = %s %s with the void notes %q, want %s with %q", c.method, r.Code, r.Text, got,
+					wantCode, c.wantNote)
 			}
 			if c.token != "" && (check() == "VERDICT_REVOKED") != c.revoked {
 				t.Errorf("Check after the write = %s, want revoked: %v", check(), c.revoked)

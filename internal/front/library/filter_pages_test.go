@@ -185,7 +185,8 @@ func TestPagesArePaced(t *testing.T) {
 		}
 
 		const fleet = 32
-		body := fmt.Sprintf(`{"run":%q,"wait_ms":1000}`, f.checker.Sync(t.Context(), nil, service.Cursor{}, nil, nil).FeedID)
+		run := f.checker.Sync(t.Context(), nil, service.Cursor{}, nil, nil).FeedID
+		body := fmt.Sprintf(`{"run":%q,"wait_ms":1000}`, run)
 		began, ended := time.Now(), make(chan time.Duration, fleet)
 		for range fleet {
 			go func() {

@@ -71,10 +71,12 @@ func TestLogoutFailsOnlyWithAWitness(t *testing.T) {
 		"sid only in access":  {kinds: list{plain + sid, plain + refresh}, request: session, want: "incomplete"},
 		"sid in refresh only": {kinds: list{plain, plain + sid + refresh}, request: session, want: "incomplete"},
 		"both have a sid":     {kinds: list{plain + sid, plain + sid + refresh}, request: session, want: "ok"},
-		"one user's refresh":  {kinds: list{plain, plain + refresh}, oneUser: true, request: session, want: "incomplete"},
 		"sid was just added":  {kinds: list{plain + sid, plain, plain + refresh}, request: session, want: "ok"},
 		"link beside logins":  {kinds: list{plain, plain + sid, plain + sid + refresh}, request: session, want: "ok"},
 		"by a refresh token":  {kinds: list{plain + refresh, plain}, request: session, want: "ok"},
+		"one user's refresh": {
+			kinds: list{plain, plain + refresh}, oneUser: true, request: session, want: "incomplete",
+		},
 		"logins have a sid by now": {
 			kinds: list{plain, plain + refresh, plain + sid + refresh}, request: session, want: "ok",
 		},

@@ -21,8 +21,8 @@ func (a app) show(n int, seconds int64, claims string) {
 	}
 }
 
-// newSharedNode starts a node without a key, with a credential for each role, of which that of "admin" has the grant for
-// one tenant.
+// newSharedNode starts a node without a key. It has a writer, a reader, and under the token of "admin" a writer for one
+// tenant.
 func newSharedNode(t *testing.T) app {
 	const until = ", expires: 2026-12-01T00:00:00Z"
 	f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) {

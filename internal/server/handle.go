@@ -1,7 +1,9 @@
 package server
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"math"
 	"net"
 	"net/http"
@@ -84,6 +86,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h["Cache-Control"] = noStore
 
 	req := s.newRequest(w, r, route, sender)
+	if route.SecretField != "" {
+		r = s.takeSecretFromForm(r, req)
+	}
 	if err := s.admit(r, req); err != nil {
 		req.Refuse(r.Context(), err)
 		s.refuse(w, r, err)
@@ -157,6 +162,26 @@ func WithSecret(s access.Sender, authorization []string) access.Sender {
 		s.Secret = bearer.FromHeader(authorization[0])
 	}
 	return s
+}
+
+// takeSecretFromForm sets the sender's bearer token from [Route.SecretField], if the request would be refused without
+// it. It returns the request with a body that the handler can read again.
+func (s *Server) takeSecretFromForm(r *http.Request, req *Request) *http.Request {
+	sender := &req.Sender
+	if sender.HasSecret || sender.Certified() || sender.Zone == access.Outside || s.Guard.Credentials() == nil {
+		return r
+	}
+
+	body := &Body{ReadCloser: r.Body, server: s, limit: int64(req.route.MaxBody)}
+	defer body.Release(math.MaxInt64)
+	text, _ := body.Text(-1)   // a body that cannot be read
+	form, _ := ParseForm(text) // or parsed has no secret
+	sender.Secret = form.Get(req.route.SecretField)
+	sender.HasSecret = sender.Secret != ""
+
+	r = r.WithContext(r.Context()) // a copy, because a handler must not change its request
+	r.Body = io.NopCloser(bytes.NewReader(text))
+	return r
 }
 
 // admit returns an error if a request may not reach its handler. For a route with roles it also sets req.Caller.

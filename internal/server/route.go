@@ -28,6 +28,9 @@ type Route struct {
 	// Authorization extracts the credential of a request as "Bearer ..." header values. If it is nil, the Authorization
 	// header is used as it is.
 	Authorization func(*http.Request) []string
+	// SecretField names a field of the request's form that may have the bearer token, if no header has one. It needs
+	// Roles and MaxBody.
+	SecretField string
 	// ProofHeaders are the request headers, in canonical form, with which the sender of a [Signed] request proves its
 	// identity. A sidecar forwards them to the node.
 	ProofHeaders []string

@@ -146,6 +146,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 		switch rotation.Turn {
 		case TurnRotated, TurnRepeated:
 			asked := &list[index[i]]
+			w.rotatedKinds.Add(w.node.Policy(), r.Claims, asked.Grace, w.node.Now())
 			w.rotations.recent.add(&recentRotation{
 				by: by.Caller, refresh: *r, successor: w.node.Policy().Successor(r, rotation.Next.AuthTime),
 				at: w.node.Now(), bytes: recentOverhead + len(asked.Token) + len(asked.Payload),

@@ -20,8 +20,14 @@ import (
 func (w *Writer) WriteWithoutCredential(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
+	j := w.writeWithoutCredential(ctx, by, requests, opts)
+	return j.results, j.receipt, j.err
+}
+
+// writeWithoutCredential implements [Writer.WriteWithoutCredential], and returns the finished job.
+func (w *Writer) writeWithoutCredential(ctx context.Context, by Call, requests []WriteRequest, opts Options) *job {
 	if !by.Untrusted {
-		return w.Write(ctx, by, requests, opts)
+		return w.write(ctx, by, requests, opts)
 	}
 
 	// Work on copies, because both the caller and the requests are modified. Idle exempts the call from the rate limit,
@@ -35,7 +41,7 @@ func (w *Writer) WriteWithoutCredential(
 			caller.Idle = false
 		}
 	}
-	return w.Write(ctx, by, requests, opts)
+	return w.write(ctx, by, requests, opts)
 }
 
 // resolveAndPredict resolves the write request of an unauthenticated caller in place, and reports whether it would

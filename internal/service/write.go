@@ -59,6 +59,7 @@ type Writer struct {
 	queue          writeQueue             // the queue for [Options.GroupCommit]
 	auditThrottle  untrustedAuditThrottle // limits the audit lines of unauthenticated callers
 	rotations      rotationCounters
+	rotatedKinds   revocation.RotatedKinds
 	warnLimiter    *rate.Limiter  // limits warnings about stored writes, so that a bulk load cannot flood the log
 	mayMissLimiter rate.Sometimes // limits the warning that a write may miss tokens
 

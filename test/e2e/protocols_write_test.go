@@ -131,8 +131,8 @@ func revokeByOAuth(c *frontCell) harness.Meanings {
 		form.Set("token_type_hint", "refresh_token")
 	}
 	return harness.AnswerTable{
-		"200":                                    append(harness.Meanings{"signature"}, anyDone...), // RFC 7009, section 2.2
-		`400 {"error":"unsupported_token_type"}`: {"malformed"},
+		"200":                                    anyDone,
+		`400 {"error":"unsupported_token_type"}`: anyBadMessage,
 		`400 {"error":"unauthorized_client"}`:    {"grant"},
 		`401 {"error":"invalid_client"}`:         {"unauthenticated"},
 	}.Read(c.postForm("/oauth2/revoke", form))

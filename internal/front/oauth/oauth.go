@@ -10,7 +10,6 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/token"
@@ -21,6 +20,9 @@ const (
 	RevokePath     = "/oauth2/revoke"
 	IntrospectPath = "/oauth2/introspect"
 )
+
+// secretField is the form field for the client's secret, which some clients use by default in place of a header.
+const secretField = "client_secret"
 
 // Front serves OAuth clients and resource servers.
 type Front struct {
@@ -39,7 +41,7 @@ func (f *Front) Routes() []server.Route {
 		MaxBody: server.MaxForm, Detached: true, Audit: RevokePath, Handler: f.revoke,
 	}, {
 		Path: IntrospectPath, Method: http.MethodPost, Roles: access.Readers, Authorization: authorizationAsBearer,
-		MaxBody: server.MaxForm, Handler: f.introspect,
+		SecretField: secretField, MaxBody: server.MaxForm, Handler: f.introspect,
 	}}
 }
 
@@ -87,7 +89,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	// Identify the client. Its secret may be in the form instead of a header.
 	form, unreadable := req.Body.Form()
 	sender := req.Sender
-	if secret := form.Get("client_secret"); secret != "" && !sender.HasSecret && !sender.Certified() {
+	if secret := form.Get(secretField); secret != "" && !sender.HasSecret && !sender.Certified() {
 		sender.Secret, sender.HasSecret = secret, true
 	}
 	var err error
@@ -106,43 +108,38 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
 	if req.Done(err) != nil {
-		refuseRevocation(w, refusal.Of(err), hinted || isRefreshToken(raw))
+		refuseRevocation(w, refusal.Of(err))
 		return
 	}
 	server.MarkAuthenticated(r.Context())
+	respondRevoked(w)
 }
 
-// refuseRevocation responds to a revocation that has failed. refresh says whether the token seems to be a refresh
-// token.
-func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
+// respondRevoked answers 200. RFC 7009 tells clients to ignore the body, but some fail unless it is JSON.
+func respondRevoked(w http.ResponseWriter) { server.JSON(w, http.StatusOK, struct{}{}) }
+
+// refuseRevocation responds to a revocation that has failed.
+func refuseRevocation(w http.ResponseWriter, r refusal.Refusal) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":
 		respondError(w, r, "unauthorized_client")
 	// The token is not valid yet but will be. A 200 would claim that it is revoked, so ask the client to retry.
 	case r.Kind == "not_yet_valid":
 		respondUnavailable(w)
-	case slices.Contains(unverifiableTokenKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
-		r.Kind == "signature" && refresh: // refresh tokens are often signed with a separate secret
+	case slices.Contains(unverifiableTokenKinds, r.Kind), r.Kind == "malformed" && r.Field == "token":
 		respondError(w, r, "unsupported_token_type") // not 200: the token may still be valid elsewhere
-	case slices.Contains(invalidTokenKinds, r.Kind): // RFC 7009 requires 200 for a token that is invalid anyway
+	case r.Kind == "expired", r.Kind == "unsigned": // RFC 7009 requires 200 for a token that is invalid anyway
+		respondRevoked(w)
 	default:
 		respondError(w, r, "invalid_request")
 	}
 }
 
-// invalidTokenKinds are the error kinds of a token that no verifier accepts, revoked or not.
-var invalidTokenKinds = strings.Fields("expired signature unsigned duplicate_claim")
-
 // unverifiableTokenKinds are the error kinds of a token that this node cannot verify, but that may be valid elsewhere.
-// For example, Keycloak does not publish the key of its refresh tokens.
-var unverifiableTokenKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
-
-// isRefreshToken reports whether the claims of raw mark it as a refresh token. It does not verify the signature.
-func isRefreshToken(raw string) bool {
-	raw, _ = revocation.Clean("token", raw) // on error, parsing fails below
-	claims, err := token.ParseUnverified(raw)
-	return err == nil && revocation.IsRefresh(claims)
-}
+// For example, Keycloak does not publish the key of its refresh tokens. A token that is signed with a secret which the
+// node lacks cannot be told from a forged one.
+var unverifiableTokenKinds = strings.Fields(
+	"unknown_issuer unknown_key signature algorithm type audience duplicate_claim")
 
 // respondError writes the OAuth error response for r. A permanent error gets 400 with code, and a temporary one gets
 // 503 with temporarily_unavailable.
@@ -153,8 +150,8 @@ func respondError(w http.ResponseWriter, r refusal.Refusal, code string) {
 		status = http.StatusServiceUnavailable
 		body["error"] = "temporarily_unavailable"
 	}
-	// OAuth has no error codes for exceeded limits, so add the message, which names the limit.
-	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" {
+	// OAuth has no error codes for these, so add the message, which names the limit or the cure.
+	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" || r.Kind == "incomplete" {
 		body["error_description"] = r.Message
 	}
 	if errors.Is(r.Cause, token.ErrKeyless) {

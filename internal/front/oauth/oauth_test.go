@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -25,12 +26,18 @@ func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 	})
 	forged := func(claims string) string { raw := apitest.Sign(t, claims); return raw[:len(raw)-7] + "AAAAAAA" }
 
-	// The node cannot verify these tokens because of their algorithm, their audience or their signature.
+	twice := strings.Split(apitest.Sign(t, `{}`), ".")
+	twice[1] = base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"` + apitest.AppIssuer + `","sub":"a","sub":"a"}`))
+
+	// The node cannot verify these tokens because of their algorithm, their claims or their signature.
 	for name, form := range map[string]url.Values{
-		"of Keycloak":               {"token": {apitest.Sign(t, `{"header":{"alg":"HS512"},"typ":"Refresh"}`)}},
-		"for the provider":          {"token": {apitest.Sign(t, `{"aud":"`+apitest.AppIssuer+`"}`)}},
-		"with a secret of its own":  {"token": {forged(`{"type":"refresh"}`)}},
-		"the same, known by a hint": {"token": {forged(`{}`)}, "token_type_hint": {"refresh_token"}},
+		"of Keycloak":                {"token": {apitest.Sign(t, `{"header":{"alg":"HS512"},"typ":"Refresh"}`)}},
+		"with a claim twice":         {"token": {strings.Join(twice, ".")}},
+		"for the provider":           {"token": {apitest.Sign(t, `{"aud":"`+apitest.AppIssuer+`"}`)}},
+		"with a secret of its own":   {"token": {forged(`{"type":"refresh"}`)}},
+		"the same, known by a hint":  {"token": {forged(`{}`)}, "token_type_hint": {"refresh_token"}},
+		"the same, without a hint":   {"token": {forged(`{}`)}},
+		"the same, with a wrong one": {"token": {forged(`{}`)}, "token_type_hint": {"access_token"}},
 	} {
 		res, text := f.SendForm(oauth.RevokePath, form)
 		if res.StatusCode != 400 || !strings.Contains(text, "unsupported_token_type") {
@@ -40,8 +47,8 @@ func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 }
 
 // Anybody who has a token may revoke it, also from a web page of any origin. A client that presents a credential is
-// limited to its grants. Invalid requests get the responses of RFC 7009, in which a forged or expired token counts as
-// success.
+// limited to its grants. Invalid requests get the responses of RFC 7009, in which an expired token counts as success.
+// Each response is JSON, which some clients demand even of a 200.
 func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
@@ -83,8 +90,8 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 			wantStatus: 400, wantError: "unsupported_token_type", wantAudit: refused,
 		},
 		{
-			name: "a forged token", form: "token=" + access[:len(access)-8] + "AAAAAAAA", wantStatus: 200,
-			wantAudit: refused,
+			name: "a wrong signature", form: "token=" + access[:len(access)-8] + "AAAAAAAA", wantStatus: 400,
+			wantError: "unsupported_token_type", wantAudit: refused,
 		},
 		{name: "an expired token", form: "token=" + expired, wantStatus: 200},
 		{name: "no token", form: "client_id=web", wantStatus: 400, wantError: "invalid_request", wantAudit: refused},
@@ -131,10 +138,9 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 		}
 		res, text := f.SendForm(oauth.RevokePath, form, c.header...)
 		var said struct{ Error string }
-		if text != "" {
-			if err := json.Unmarshal([]byte(text), &said); err != nil {
-				t.Errorf("%s: the response is %s, want JSON", c.name, text)
-			}
+		kind := res.Header.Get("Content-Type")
+		if err := json.Unmarshal([]byte(text), &said); err != nil || kind != "application/json" {
+			t.Errorf("%s: the response is %q of the type %q, want JSON", c.name, text, kind)
 		}
 		allowsAnyOrigin := res.Header.Get("Access-Control-Allow-Origin") == "*"
 		noStore := res.Header.Get("Cache-Control") == "no-store"
@@ -258,6 +264,19 @@ func TestIntrospectionReturnsClaimsOnlyForActiveToken(t *testing.T) {
 		{
 			name: "no token", auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 400,
 			wantBody: `{"error":"invalid_request"}`,
+		},
+		{
+			name: "the secret in the form", form: "token=" + refresh + "&client_secret=" + apitest.TokenOf("reader"),
+			wantStatus: 200, wantBody: `{"active":true,` + times + `,"sub":"7"}`,
+		},
+		{name: "a wrong secret in the form", form: "client_secret=secret&token=" + active, wantStatus: 401},
+		{
+			name: "a wrong password beside the secret", auth: apitest.BasicAuth("api", "secret"),
+			form: "token=" + active + "&client_secret=" + apitest.TokenOf("reader"), wantStatus: 401,
+		},
+		{
+			name: "the secret in a form that is too long", wantStatus: 401,
+			form: "client_secret=" + apitest.TokenOf("reader") + "&token=" + strings.Repeat("a", server.MaxForm),
 		},
 		{name: "no credential", form: "token=" + active, wantStatus: 401},
 		{

@@ -5,8 +5,10 @@ package oauth_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"io/fs"
 	"net/http"
 	"os"
 	"os/exec"
@@ -33,14 +35,58 @@ for token, method in zip(tokens, ("client_secret_basic", "client_secret_post", "
     print(method, before["active"], before["sub"], revoked.status_code, after)
 `
 
-// Standard OAuth software works with revokd: Authlib revokes and introspects tokens, and Apache refuses a revoked one.
+// oauthlib is a script that revokes two tokens with that library's defaults, which call each an access token.
+const oauthlib = `
+import sys, requests
+from oauthlib.oauth2 import WebApplicationClient
+node, secret, *tokens = sys.argv[1:]
+for token in tokens:
+    url, headers, body = WebApplicationClient("web").prepare_token_revocation_request(node + "/oauth2/revoke", token)
+    requests.post(url, body, headers=headers, auth=("web", secret)).raise_for_status()
+`
+
+// install copies a folder of testdata, runs a package manager in the copy, and returns its path.
+func install(t *testing.T, folder string, command ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", folder))); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v; .ci/oauth installs what is needed\n%s", command[0], err, out)
+	}
+	return dir
+}
+
+// classPath returns the jars below dir.
+func classPath(t *testing.T, dir string) string {
+	t.Helper()
+	var jars []string
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".jar") {
+			jars = append(jars, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(jars, ":")
+}
+
+// Standard OAuth software works with revokd: client libraries revoke and introspect tokens, and Apache refuses a
+// revoked one.
 func TestOAuthPrograms(t *testing.T) {
 	h, n := netlab.New(t).Add(), harness.NewNode(t, "")
 	run := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(h.Command()[0], append(append(h.Command()[1:], name), args...)...)
 		var stderr bytes.Buffer
-		cmd.Dir, cmd.Env, cmd.Stderr = n.Home, append(n.Env, "REQUESTS_CA_BUNDLE="+filepath.Join(n.Home, "ca.crt")), &stderr
+		ca := filepath.Join(n.Home, "ca.crt")
+		cmd.Dir, cmd.Stderr = n.Home, &stderr
+		cmd.Env = append(n.Env, "REQUESTS_CA_BUNDLE="+ca, "NODE_EXTRA_CA_CERTS="+ca)
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("running %s %.60s: %v\n%s", name, args, err, &stderr)
@@ -75,8 +121,9 @@ func TestOAuthPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(agent.Kill)
-	mint := func(sub string) string {
-		return run(n.Program, "dev", "token", "--jwt-secret-file", "secret.txt", "--sub", sub)
+	mint := func(sub string, flags ...string) string {
+		args := []string{"dev", "token", "--jwt-secret-file", "secret.txt", "--sub", sub}
+		return run(n.Program, append(args, flags...)...)
 	}
 
 	t.Run("authlib", func(t *testing.T) {
@@ -86,6 +133,42 @@ func TestOAuthPrograms(t *testing.T) {
 			t.Errorf("the script prints\n%s\nwant\n%s", got, want)
 		}
 	})
+
+	script := filepath.Join(install(t, "node", "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund",
+		"--no-update-notifier", "--prefer-offline"), "client.mjs")
+	java := install(t, "java", "mvn", "-B", "-q", "-Dmaven.repo.local=repository", "validate")
+	run("keytool", "-importcert", "-noprompt", "-file", "ca.crt", "-keystore", "ca.p12", "-storepass", "public")
+
+	// Each library authenticates in its default way. The verdicts are what it prints of its introspections.
+	for _, c := range []struct {
+		name, verdicts string
+		command        []string
+	}{
+		{"simple-oauth2", "", []string{"node", script, "simple-oauth2"}},
+		{"openid-client", "true\nfalse", []string{"node", script, "openid-client"}},
+		{"oauth2-client", "true\nfalse", []string{"node", script, "oauth2-client"}},
+		{"oauthlib", "", []string{"/usr/bin/python3", "-c", oauthlib}},
+		{"Nimbus and Spring", "true\ntrue\nfalse\nfalse", []string{
+			"java", "-XX:TieredStopAtLevel=1", "-Djavax.net.ssl.trustStore=ca.p12",
+			"-Djavax.net.ssl.trustStorePassword=public", "-cp", classPath(t, java), filepath.Join(java, "Client.java"),
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			sid := rand.Text()
+			access, other := mint("ann", "--sid", sid), mint("ann", "--sid", sid)
+			refresh := mint("ann", "--sid", sid, "--claim", "type=refresh")
+
+			got := run(c.command[0], append(c.command[1:], "https://localhost:7950", secret, access, refresh)...)
+			if got != c.verdicts {
+				t.Errorf("the client prints %q, want %q", got, c.verdicts)
+			}
+			got = run("curl", "-sf", "--cacert", "ca.crt", "-u", "api:"+secret, "-d", "token="+other,
+				"https://localhost:7950/oauth2/introspect")
+			if got != `{"active":false}` {
+				t.Errorf("introspecting another token of the session = %s, want it inactive", got)
+			}
+		})
+	}
 
 	t.Run("Apache", func(t *testing.T) {
 		example, err := filepath.Abs("../../examples/oauth/apache.conf")

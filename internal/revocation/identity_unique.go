@@ -33,6 +33,10 @@ var (
 	// placeholderHintPattern matches the separators and typical words that distinguish a long placeholder from random
 	// letters.
 	placeholderHintPattern = regexp.MustCompile(`(?i)[-_.:@ ]|token|session|unique|00000000|12345678`)
+	// constantSubjectPattern matches what applications put into sub in place of a user, such as "login" or
+	// "JWTServiceAccessToken".
+	constantSubjectPattern = regexp.MustCompile(
+		`(?i)^[a-z _-]*(?:login|access|auth|token|user|subject|jwt|api)[a-z _-]*$`)
 )
 
 // uniqueness classifies id, which is the token id or the session id of c.
@@ -223,4 +227,30 @@ func (p *Policy) exemptionMatches(c *Claims, strict bool) ([]Match, error) {
 		return []Match{session}, nil
 	}
 	return []Match{token.Match, session}, nil
+}
+
+// BetterUserClaim returns the claim that names the user of c, if its user id seems to be a constant: other has the same
+// id and another value of that claim, or the id is a word such as "login". Otherwise it returns "". other may be c.
+func (p *Policy) BetterUserClaim(c, other *Claims) (claim string) {
+	user := p.Identify(c).User
+	if user.Text == "" || user.Text != p.Identify(other).User.Text {
+		return ""
+	}
+
+	for _, o := range c.others {
+		place, known := placeOfAliasClaim(o.name)
+		value, theirs := textOf(o.value), other.Lookup(o.name)
+		if !known || place != placeUser || !o.value.isID() || !theirs.isID() || strings.Contains(value, user.Text) &&
+			value == textOf(theirs) {
+			continue
+		}
+
+		// Beside a real user id, a claim named id may be that of the token.
+		differs := value != textOf(theirs) && (o.name != "id" || placeholderPattern.MatchString(user.Text))
+		if (differs || user.Claim == "sub" && constantSubjectPattern.MatchString(user.Text)) &&
+			(claim == "" || compareByIDLikelihood(o.name, claim) < 0) {
+			claim = o.name
+		}
+	}
+	return claim
 }

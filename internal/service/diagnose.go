@@ -79,6 +79,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 
 		first := groupLogins(active, refresh, max(w.checker.Clocks()))
 		d.reportRepeatedIDs(active)
+		d.reportSharedUserID(w.node.Policy(), active)
 		for _, kind := range logoutKinds {
 			err = cmp.Or(err, w.tryLogout(ctx, by.Caller, d, kind, first, active))
 		}
@@ -224,6 +225,19 @@ func (d *Diagnosis) reportRepeatedIDs(tokens []*DiagnosedToken) {
 
 		find(revocation.NoteRepeatedSession, sessionIDFix, func(t *DiagnosedToken) *revocation.ID { return &t.Session })
 		find("repeated_jti", "give each token a random jti", func(t *DiagnosedToken) *revocation.ID { return &t.Token })
+	}
+}
+
+// reportSharedUserID adds a problem if the tokens have a constant in place of the user's id.
+func (d *Diagnosis) reportSharedUserID(policy *revocation.Policy, tokens []*DiagnosedToken) {
+	for i, t := range tokens {
+		for _, other := range tokens[i:] {
+			if claim := policy.BetterUserClaim(t.claims, other.claims); claim != "" {
+				d.addProblemOnce(revocation.NoteSeveralClaims, "the "+t.User.Claim+" of "+t.name+" seems to be the "+
+					"same for all users, whom only "+claim+" tells apart, so a logout everywhere would hit them all",
+					"start the nodes with --user-claim "+claim+" (user_claim in an issuers file)")
+			}
+		}
 	}
 }
 

@@ -39,7 +39,8 @@ func Commands(c *cmdutil.Env) []*cobra.Command {
 		Long: `Test whether logout works for your tokens. Log in twice as one user, and pass both access tokens and
 the refresh token of the first login. One token is enough to start with. The node plans each kind of
 logout of the first token in a dry run, which changes nothing, and says which tokens it would revoke.
-The output ends with what the run could not show, and which flag would show it.
+The output ends with what the run could not show, and which flag would show it. A run with the tokens
+of two users shows whether they share one id, as with a constant sub.
 
 A node with --no-issuer checks no signature, and the note no_key says so.
 

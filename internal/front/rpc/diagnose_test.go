@@ -118,6 +118,13 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		{name: "no iat", claims: list{sid1 + `,"iat":null`}, problems: "lockout"},
 		{name: "no user", claims: list{sid1 + `,"sub":null,"who":7`}, problems: "no_user"},
 		{name: "another user", claims: list{sid1, sid2 + `,"sub":"8"`}, problems: "survives"},
+		{name: "constant user", claims: list{sid1 + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
+		{
+			name: "one id for two names", claims: list{sid1 + `,"email":"a@canary"`, sid2 + `,"email":"b@canary"`},
+			problems: "several_claims",
+		},
+		{name: "id of the token", claims: list{`"id":$1`, `"id":$2`}},
+		{name: "the test user", claims: list{sid1 + `,"sub":"testuser","email":"testuser@canary"`}},
 		{name: "list as session", claims: list{`"sid":["a"]`}, problems: "incomplete"},
 		{
 			name: "clock ahead", claims: list{sid1 + "," + at("iat", time.Minute)},
@@ -231,5 +238,21 @@ func TestDiagnosePredictsRefusalOfLimitedCredential(t *testing.T) {
 			t.Errorf("Diagnose with the limits %q = %v, want 4 logouts, all allowed and without problems: %t",
 				limits, d, allowed)
 		}
+	}
+}
+
+// Two users' tokens with one sub get the cure --user-claim, and no such problem once the node has that setting.
+func TestDiagnoseNamesClaimThatTellsUsersApart(t *testing.T) {
+	t.Parallel()
+	tokens := signAll(t, `"sub":"Shop","username":"canary1"`, `"sub":"Shop","username":"canary2"`)
+	d, problems := diagnose(t, apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}), tokens, "")
+	if problems != "several_claims" || !strings.Contains(d.GetProblems()[0].GetFix(), "--user-claim username") {
+		t.Errorf("Diagnose = %v, want several_claims with the fix --user-claim username", d.GetProblems())
+	}
+
+	cured := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: "username"})
+	tokens = signAll(t, `"sub":"login","username":"canary1"`, `"sub":"login","username":"canary1"`)
+	if _, problems := diagnose(t, cured, tokens, ""); problems != "" {
+		t.Errorf("Diagnose with the user claim = problems %q, want none", problems)
 	}
 }

@@ -69,6 +69,9 @@ func (s *TokenStats) Several(p *Policy, r *Request) (Note, bool) {
 	var messages []string
 	for role := range rolePlaces {
 		matched, others := s.claimsForRole(p, m, role)
+		others = slices.DeleteFunc(others, func(name string) bool {
+			return slices.ContainsFunc(r.Also, func(also Match) bool { return slices.Contains(also.Names(), name) })
+		})
 		if len(matched) == 0 || len(others) == 0 {
 			continue
 		}

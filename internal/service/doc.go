@@ -15,7 +15,7 @@
 //     ids.go (checks by jti or user id), consistency.go (Revokd-After and fresh reads), replica.go, sync.go (for
 //     libraries that cache verdicts) and sample.go.
 //   - Writes: write.go (start here), write_request.go, resolve*.go (from a write request to a request for the node),
-//     outcome.go (whether a write has worked), nomatch.go and issuers.go (warnings), queue.go (group commit),
+//     outcome*.go (whether a write has worked), nomatch.go and issuers.go (warnings), queue.go (group commit),
 //     unauthenticated.go, withdraw.go and rotate*.go (refresh tokens).
 //   - Logouts: logout.go (start here), logout_*.go (what to revoke), diagnose*.go (dry runs) and provider.go (messages
 //     of identity providers). internal/revocation/identity.go explains how a token's user and session are found.

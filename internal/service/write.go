@@ -301,6 +301,9 @@ func (w *Writer) DryRun(ctx context.Context, by Call, req WriteRequest) (predict
 		if len(resolved) == 1 {
 			predicted, err = w.node.Rehearse(resolved[0], writerIdentity(by.Caller, false))
 			j.results[0] = predicted.Result
+			if err == nil {
+				predicted.Result = w.withPredictedFailure(by, &req, &resolved[0], predicted.Result)
+			}
 		}
 		return cmp.Or(err, j.results[0].Err)
 	})

@@ -25,11 +25,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {
-		coded := f.server.Error(connectapi.WriteError(err, &receipt), r.Path(), r.ID)
-		if receipt.After != "" { // part of the logout was stored, and later checks must see it
-			coded.Meta().Set(server.HeaderAfter, receipt.After)
-		}
-		return nil, coded
+		return nil, f.writeError(r, err, &receipt)
 	}
 
 	answer := connectapi.Result(&result)

@@ -152,36 +152,46 @@ func (f *Front) revoke(ctx context.Context, r *server.Request, m *pb.RevokeReque
 	}
 	o := revokeRequest(m)
 	o.Pasted = r.Header[wire.HeaderPasted] != nil
-	return f.writeOne(ctx, r.Call, o, m.GetOptions())
+	return f.writeOne(ctx, r, o, m.GetOptions())
 }
 
 func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, blockRequest(m), m.GetOptions())
+	return f.writeOne(ctx, r, blockRequest(m), m.GetOptions())
 }
 
 func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, unblockRequest(m), m.GetOptions())
+	return f.writeOne(ctx, r, unblockRequest(m), m.GetOptions())
 }
 
 func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, f.withdrawRequest(ctx, m), m.GetOptions())
+	return f.writeOne(ctx, r, f.withdrawRequest(ctx, m), m.GetOptions())
 }
 
 // writeOne carries out the single write o with the options m. The response includes a receipt, which says how durably
 // the write is stored.
 func (f *Front) writeOne(
-	ctx context.Context, by service.Call, o service.WriteRequest, m *pb.WriteOptions,
+	ctx context.Context, r *server.Request, o service.WriteRequest, m *pb.WriteOptions,
 ) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m)
-	by.Err = cmp.Or(by.Err, err)
-	result, receipt, err := f.writer.WriteOne(ctx, by, o, options)
+	r.Err = cmp.Or(r.Err, err)
+	result, receipt, err := f.writer.WriteOne(ctx, r.Call, o, options)
 	if err != nil {
-		return nil, connectapi.WriteError(err, &receipt)
+		return nil, f.writeError(r, err, &receipt)
 	}
 
 	answer := connectapi.Result(&result)
 	answer.Receipt = connectapi.Receipt(&receipt)
 	return answer, nil
+}
+
+// writeError converts the error of a write. What was stored all the same must be seen by later checks, so the error
+// carries its consistency token.
+func (f *Front) writeError(r *server.Request, err error, receipt *service.Receipt) error {
+	coded := f.server.Error(connectapi.WriteError(err, receipt), r.Path(), r.ID)
+	if receipt.After != "" {
+		coded.Meta().Set(server.HeaderAfter, receipt.After)
+	}
+	return coded
 }
 
 func (f *Front) revokeBatch(
@@ -197,7 +207,7 @@ func (f *Front) revokeBatch(
 	r.Err = cmp.Or(r.Err, err, countErr)
 	options.FirstItem = 1
 
-	results, receipt, err := f.writer.Write(ctx, r.Call, requests, options)
+	results, receipt, err := f.writer.WriteBatch(ctx, r.Call, requests, options)
 	if err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}

@@ -176,3 +176,21 @@ func TestFirstReportIsSentAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// A block that fails because it matches no known token is in force, and its receipt says so.
+func TestFailedBlockIsInForce(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		c.Check(rig.ClaimsWith(t, `"sub":"a@b.example","iat":$NOW`))
+
+		r, err := c.BlockWho(t.Context(), User(7), Acknowledged(AckLocal, 0))
+		if err == nil || !strings.Contains(err.Error(), "matches no token") || r.After == "" {
+			t.Errorf("BlockWho = %+v, %v, want a consistency token and the error that it matches no token", r, err)
+		}
+		if v := c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`)); v.Status != revocation.Revoked {
+			t.Errorf("Check = %v, want revoked", v)
+		}
+	})
+}

@@ -27,7 +27,8 @@ func (c *Client) RevokeSession(ctx context.Context, token string, o ...Option) (
 
 // Revoke is for tokens that you know only by claims, such as a jti, a role or a signing key: it revokes those that have
 // the claims of m. If m names a token, a session or a signing key, that is denied for good. Otherwise the tokens issued
-// before now are revoked.
+// before now are revoked. If the node has seen tokens that are dated too far ahead for that, the call fails, although
+// the revocation is in force.
 func (c *Client) Revoke(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -49,7 +50,8 @@ func (c *Client) RevokeBelow(ctx context.Context, m Match, claim string, value i
 }
 
 // Block is for blocking by claims that a [Who] cannot name; otherwise use [Client.BlockWho]. It denies every token that
-// has the claims of m, whenever it was issued, until [Client.Unblock] or [ExpiresAt].
+// has the claims of m, whenever it was issued, until [Client.Unblock] or [ExpiresAt]. If the node knows that no token
+// has them, the block is stored, and the call fails.
 func (c *Client) Block(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -112,6 +114,9 @@ func (c *Client) finishWrite(ctx context.Context, o nodepool.Outcome[any]) (Rece
 		if r, ok := receiptIn(o.Err); ok {
 			return r, errors.Join(notConfirmed(r), c.awaitWrite(ctx, r, o.Node))
 		}
+		if refused, ok := errors.AsType[*connect.Error](o.Err); ok {
+			return Receipt{After: refused.Meta().Get(HeaderAfter)}, o.Err
+		}
 		return Receipt{}, o.Err
 	}
 	r := c.receiptFor(o.Value.(*connect.Response[revokdv1.RevokeResponse]).Msg, o.Later)
@@ -131,12 +136,14 @@ func (c *Client) RevokeWho(ctx context.Context, who Who, o ...Option) (Receipt, 
 }
 
 // BlockWho denies every token of a user, such as one that was suspended or deleted, whenever it was issued, until
-// [Client.UnblockWho] or [ExpiresAt].
+// [Client.UnblockWho] or [ExpiresAt]. It reaches the tokens that [Client.LogoutUser] reaches, and fails too if the id
+// matches no token, or if refresh tokens stay valid. The block is then in force all the same, and [Receipt.After] is
+// set. An id that all users share is refused.
 func (c *Client) BlockWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
 	return c.block(ctx, &revokdv1.BlockRequest{Who: who.proto()}, o)
 }
 
-// UnblockWho lifts a block of [Client.BlockWho].
+// UnblockWho lifts a block of [Client.BlockWho]. It fails if there was none, and the id matches no token.
 func (c *Client) UnblockWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
 	return c.unblock(ctx, &revokdv1.UnblockRequest{Who: who.proto()}, o)
 }

@@ -24,7 +24,8 @@ type Receipt struct {
 	Notes []Note
 	// After is the consistency token for [WithAfter], and for the header [HeaderAfter] of calls to other services.
 	// Checks that get it do not miss this write, even in an outage. It is empty if nothing was written, or if the call
-	// was already covered by revocations from more than 64 origins (runs of a node process).
+	// was already covered by revocations from more than 64 origins (runs of a node process). It is also set
+	// beside the error of a write that is in force, but matches no token or misses some.
 	After string
 
 	positions []*revokdv1.Position // the write's records, as the last record number of each origin

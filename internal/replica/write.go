@@ -35,9 +35,15 @@ const (
 // Pool returns the nodes, for calls. The replica's node comes first.
 func (r *Replica) Pool() *nodepool.Pool { return r.pool }
 
-// Call is [nodepool.Call] on the replica's pool.
+// Call is [nodepool.Call] on the replica's pool. If a write has failed, and is stored and confirmed all the same, it
+// waits until this replica holds it. The caller gets the node's error in any case.
 func (r *Replica) Call(ctx context.Context, m nodepool.Retries, call nodepool.Attempt[any]) nodepool.Outcome[any] {
-	return nodepool.Call(ctx, r.pool, m, call)
+	o := nodepool.Call(ctx, r.pool, m, call)
+	refused, ok := errors.AsType[*connect.Error](o.Err)
+	if ok && o.Node.Addr != "" && refused.Meta().Get(HeaderAfter) != "" && wire.Detail[revokdv1.Receipt](o.Err) == nil {
+		_ = r.Await(ctx, o.Node, nil, refused.Meta().Values(HeaderAfter))
+	}
+	return o
 }
 
 // Nodes returns every node that the replica knows.
@@ -77,13 +83,6 @@ func (r *Replica) Logout(ctx context.Context, call nodepool.Attempt[any]) nodepo
 		}
 		return value, err
 	})
-
-	// A part of a failed logout may be stored and confirmed. The caller gets the node's error in any case.
-	refused, ok := errors.AsType[*connect.Error](o.Err)
-	confirmed := wire.Detail[revokdv1.Receipt](o.Err) == nil
-	if ok && confirmed && o.Node.Addr != "" && refused.Meta().Get(HeaderAfter) != "" {
-		_ = r.Await(ctx, o.Node, nil, refused.Meta().Values(HeaderAfter))
-	}
 
 	// A node that was sent the logout later may have set a later cutoff, or may still do so.
 	if o.Later > 0 && overlapped.Load() && succeeded.Load() != 1<<sent.Load() {

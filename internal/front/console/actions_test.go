@@ -74,7 +74,7 @@ func (d *helpDesk) login(claims map[string]any) string {
 }
 
 func (d *helpDesk) isActive(token string) bool {
-	return d.Post("Check", `{"token":"`+token+`"}`).Field("verdict") == "VERDICT_ACTIVE"
+	return d.Post("Check", `{"verified":true,"token":"`+token+`"}`).Field("verdict") == "VERDICT_ACTIVE"
 }
 
 // blockOf returns the body of a Block or Unblock request for ids, which are JSON members such as user42.

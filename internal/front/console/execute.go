@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -18,7 +19,7 @@ type resultPage struct {
 	Act     action
 	Whom    template.HTML
 	Ends    time.Time // when the block expires, if the action is a block
-	Problem string    // the error, if the write is stored on this node but too few others have confirmed it
+	Problem string    // why the write has failed although it is stored
 	Notes   []string
 	Void    []string // why the write matches no token
 	Changed bool
@@ -28,6 +29,17 @@ type resultPage struct {
 
 	Now       *lookupResult `json:"-"` // the result of a lookup after the action
 	Unchecked string        `json:"-"` // why Now is nil
+}
+
+// The headings after a write that is stored, but has not done what it says.
+const (
+	voidHeading       = "Stored, but it matches no token"
+	incompleteHeading = "Stored, but incomplete"
+)
+
+// isStoredFailure reports whether err is that of a write which is in force, and misses some or all of its tokens.
+func isStoredFailure(err error) bool {
+	return errorKind(err) == "void" || errorKind(err) == "incomplete"
 }
 
 // execute performs the confirmed action m and returns its result. If the action is refused or needs another
@@ -45,16 +57,31 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		return nil
 	}
 
-	res, err := v.write(m, &revokdv1.WriteOptions{Confirmation: v.form.Get("confirmation")})
+	options := &revokdv1.WriteOptions{Confirmation: v.form.Get("confirmation")}
+	res, err := v.write(m, options)
+	var missed error // why a further block has failed
+	if err == nil || isStoredFailure(err) || wire.Detail[revokdv1.Receipt](err) != nil {
+		missed = v.blockAlso(m.GetBlock(), p.also, options)
+	}
 	d := &resultPage{
 		Act: p.action, Whom: p.Whom, Ends: blockEnd(res), Notes: generalNotes(res), Void: noMatchNotes(res),
 		At: v.cfg.Now(),
 	}
 	v.hideAdminAdviceInAll(d.Notes, d.Void)
 
-	if errorKind(err) == "incomplete" { // the block is stored, but not the logout that its reason asks for
-		d.Text = "Blocked, but not logged out"
-		d.Problem = asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit())
+	if isStoredFailure(err) || missed != nil {
+		why := v.hideAdminAdvice(asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit()))
+		switch {
+		case errorKind(err) == "void":
+			d.Text, d.Void = voidHeading, []string{why}
+		case errorKind(err) == "incomplete":
+			d.Text, d.Problem = incompleteHeading, why
+		default:
+			why, _ = messageAndStatus(missed)
+			d.Text = incompleteHeading
+			d.Problem = "The block of the user's other id has failed. " + v.hideAdminAdvice(why)
+		}
+		d.Changed = true
 		v.lookUpAfterAction(s, d)
 		return d
 	}
@@ -92,7 +119,7 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		d.Changed = true
 	}
 	if len(d.Void) > 0 {
-		d.Text = "Stored, but it matches no token"
+		d.Text = voidHeading
 	}
 
 	if len(res.GetReceipt().GetConfirmed()) > 0 {
@@ -100,6 +127,25 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		d.Holders = &held
 	}
 	return d
+}
+
+// blockAlso repeats block for each of matches. It does nothing if block is nil.
+func (v *request) blockAlso(
+	block *revokdv1.BlockRequest, matches []revocation.Match, o *revokdv1.WriteOptions,
+) (err error) {
+	if block == nil {
+		return nil
+	}
+	for _, m := range matches {
+		_, failed := v.write(&revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{
+			Block: &revokdv1.BlockRequest{
+				Match: wire.MatchMessage(m), ExpiresAt: block.GetExpiresAt(),
+				Reason: block.GetReason(), Comment: block.GetComment(),
+			},
+		}}, o)
+		err = cmp.Or(err, failed)
+	}
+	return err
 }
 
 // lookUpAfterAction looks the subject up again and stores its new state in d. After "log out all other devices", it

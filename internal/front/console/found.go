@@ -199,8 +199,10 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 		}
 		return v.addBlocksOfSuccessor(f, *claims)
 	}
+	user, _ := v.cfg.Checker.Policy().User(claims) // without a user there are no other ids
 	f.applyExplanations(explanation{
 		ExplainResponse: res.Msg, claimRoles: v.claimRoles(claims.Issuer()), claims: claims,
+		otherIDs: v.otherIDsOf(claims, user),
 	})
 	return nil
 }
@@ -269,7 +271,8 @@ type explanation struct {
 	*revokdv1.ExplainResponse
 	claims     *revocation.Claims
 	claimRoles map[string]string
-	issuer     string // the issuer to name on the page; empty if the lookup covers only one
+	issuer     string             // the issuer to name on the page; empty if the lookup covers only one
+	otherIDs   []revocation.Match // for a token; see [request.otherIDsOf]
 }
 
 // lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer. If

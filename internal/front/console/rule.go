@@ -145,7 +145,7 @@ func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool)
 	}
 
 	if r.InForce && step.GetResult() == revocation.StepRevokes {
-		r.undo = undoTargetOf(step, in.claims)
+		r.undo = undoTargetOf(step, in.claims, in.otherIDs)
 	}
 
 	// If the rule has no effect, say why.

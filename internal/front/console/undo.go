@@ -34,7 +34,9 @@ type undoButton struct {
 
 // undoTargetOf returns the undoTarget for the rule that step has found for a token with these claims. It returns nil if
 // the rule cannot be undone, or if its claim values cannot be derived from the token, as when a claim is an array.
-func undoTargetOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undoTarget {
+func undoTargetOf(
+	step *revokdv1.ExplainResponse_Step, claims *revocation.Claims, otherIDs []revocation.Match,
+) *undoTarget {
 	found := step.GetFound()
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
 		return nil
@@ -47,6 +49,20 @@ func undoTargetOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims
 			values[name] = revocation.String(claims.Issuer())
 		}
 	}
+
+	// A block of a user's id may also be stored for a claim such as userID. Only an unblock of that id lifts both.
+	_, hasSub := values["sub"]
+	for _, other := range otherIDs {
+		for _, name := range other.Names() {
+			id, named := values[name]
+			if named && name != "iss" && !hasSub && found.GetKind() == revokdv1.RuleKind_RULE_KIND_BLOCK &&
+				admission.Text(id) != admission.Text(claims.Find("sub")) {
+				delete(values, name)
+				values["sub"] = id
+			}
+		}
+	}
+
 	m, err := revocation.NewMatch(values)
 	if err != nil {
 		return nil

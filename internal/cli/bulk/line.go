@@ -223,6 +223,10 @@ func (o *lineObject) takeID(key string) (s string, ok bool, err error) {
 		s, err = revocation.Clean(key, s)
 	} else if ok {
 		s, err = token.CleanID(key, s)
+		if strings.HasPrefix(s, "ObjectId(") { // as mongoexport writes it to CSV
+			return "", ok, malformedError(key, "string",
+				"the id as tokens have it: keep only the 24 digits of an ObjectId, or add --whole-ids")
+		}
 	}
 	return s, ok, err
 }

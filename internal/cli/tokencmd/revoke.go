@@ -45,7 +45,7 @@ for "yes". Elsewhere it ends with exit code 1 and prints a code. Repeat it withi
 When the command returns, the revocation has the durability that it prints. In a cluster it also
 lists the nodes that hold the revocation. If there are fewer than --ack asks for, the exit code is
 1. The revocation is then durable and in force on the node that was asked, and reaches the others as
-soon as possible.
+soon as possible. It is also stored, with exit code 1, if tokens are dated too far ahead for it.
 
 Lists of ids (--from-file with --as):
 
@@ -54,10 +54,8 @@ A wrong id would silently revoke nothing, so ambiguous lines are refused, such a
 are the values in HGETALL output, so use HKEYS.
 
 The node compares the ids with the tokens that it has seen. It adds a note if yours look different,
-such as numbers where tokens have UUIDs, or ObjectId(65a1...) where tokens have only the 24 digits.
-Lengths are compared only for ids of 16 bytes or more, because short ones such as 7 and 4171 vary
-anyway. Before any traffic it says that it had nothing to compare with. Then check one id: "revokd
-check" must call a token that has it revoked.
+such as numbers where tokens have UUIDs. Before any traffic it says that it had nothing to compare
+with. In any case check one id: "revokd check" must call a token that has it revoked.
 
 Tables (--from-file):
 
@@ -255,7 +253,10 @@ for a suspended user, or for a client application that must not come back. A blo
 earlier one: unblock first.
 
 With the reason credential-stolen, token-reused, password-changed or user-deleted, it also logs the
-matching tokens out, so that they stay revoked after the block.`,
+matching tokens out, so that they stay revoked after the block.
+
+The exit code is 1 if the block matches no token, or leaves the user's refresh tokens valid. It is
+stored all the same, and the message names the cure. An id that all users share is refused.`,
 		Example: `  revokd block --user mallory --reason user-suspended
   revokd block --issuer https://id.example --client web --ttl 30d`,
 		Args: rejectBareID,
@@ -298,9 +299,9 @@ func unblockCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unblock",
 		Short: "Lift a block",
-		Long: `Lift the block of exactly these claims. Other revocations stay: cutoffs and revoked tokens cannot be
+		Long: `Lift the block that has the same flags. Other revocations stay: cutoffs and revoked tokens cannot be
 lifted. After a revocation, issue a new token. "revokd withdraw" takes back other revocations that
-reject new logins.`,
+reject new logins. The exit code is 1 if there was no such block, and the id matches no token.`,
 		Example: `  revokd unblock --user mallory --reason reinstated`,
 		Args:    rejectBareID,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -42,9 +42,9 @@ export class Revocations {
     if (who !== undefined) {
       if (scope !== 'LOGOUT_SCOPE_EVERYWHERE') throw new Refused('conflict', 'a user id needs the scope everywhere');
       only('a Logout by id', request, ['who', 'scope', 'userClaim', 'noWait', ...COMMON]);
-      const { user } = only('who of a Logout', who, ['user', 'issuer']);
+      only('who of a Logout', who, ['user', 'issuer']);
       const written = this.cutOff(this.matchOfWho(who, userClaim), now + 1, [], now);
-      if (!userClaim && this.matchesNobody(text(user))) throw new Refused('void', 'no token seen has such a user');
+      if (!userClaim) this.refuseVoid(who);
       return written;
     }
 
@@ -119,20 +119,29 @@ export class Revocations {
       this.cutOff(match, now + 1, [], now);
     }
     const whom = select(match);
-    if ((this.table.blocks.get(whom.key)?.until ?? 0) > until) return { outcome: 'OUTCOME_COVERED' };
-    this.table.blocks.set(whom.key, { whom, until });
-    return { outcome: 'OUTCOME_REVOKED' };
+    const covered = (this.table.blocks.get(whom.key)?.until ?? 0) > until;
+    if (!covered) this.table.blocks.set(whom.key, { whom, until });
+    this.refuseVoid(request.who);
+    return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
   }
 
   unblock(body: unknown): Written {
     const { blocks } = this.table;
-    const { key } = select(this.matchOf(read('Unblock', body, ['who', 'match'])));
+    const request = read('Unblock', body, ['who', 'match']);
+    const { key } = select(this.matchOf(request));
     const uuids = (of: string): string => of.replace(/[\dA-F-]{36}/gi, (id) => id.toLowerCase());
     if ([...blocks.keys()].some((other) => other !== key && uuids(other) === uuids(key))) {
       throw new NotImitatedError('an Unblock with another spelling of the id');
     }
-    blocks.delete(key);
+    if (!blocks.delete(key)) this.refuseVoid(request.who);
     return { outcome: 'OUTCOME_UNBLOCKED' };
+  }
+
+  /** Fails a stored write for a user whom no token can have. */
+  private refuseVoid(who: unknown): void {
+    if (isObject(who) && who.user !== undefined && this.matchesNobody(text(who.user))) {
+      throw new Refused('void', 'no token seen has such a user');
+    }
   }
 
   private endSessions(tokens: readonly Token[], now: number, refresh = tokens[1]): Written {

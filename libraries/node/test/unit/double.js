@@ -63,6 +63,13 @@ test('an outage fails every call, and ends at once', async () => {
   await revokd.allow(token);
 });
 
+test('a block by the wrong kind of id is stored and fails, as does an unblock that lifts nothing', async () => {
+  await revokd.allow(sign({ sub: 'ann@example.com' }));
+  await assert.rejects(revokd.blockUser('42'), { kind: 'void' });
+  await revokd.unblockUser('42');
+  await assert.rejects(revokd.unblockUser('42'), { kind: 'void' });
+});
+
 test('what is not imitated is an error, and neither unknown nor retried', async () => {
   for (const token of [sign({ sub: 'ann', act: { sub: 'bot' } }), sign({ sub: { id: 1 } }), sign({ sub: ['a'] })]) {
     for (const method of ['check', 'checkNow', 'rotate', 'logout']) {

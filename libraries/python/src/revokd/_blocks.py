@@ -22,11 +22,16 @@ def write(revokd: Revokd, method: str, user: Id, claim: str, reason: Reason | No
     A match on that claim would fit any node. But an operator's `revokd unblock --user` would leave it in force.
     """
     [body] = for_who({"user": user}, reason, until)
-    receipt = revokd.write(method, body)
+    cure = f"start it with --user-claim {claim} (user_claim in an issuers file), and repeat the call"
+    try:
+        receipt = revokd.write(method, body)
+    except Refused as refused:
+        if refused.kind == "void":  # The node cannot know which claim is meant.
+            refused.args = (f"{refused}. The tokens have the user in {claim}. If the node looks elsewhere, {cure}",)
+        raise
     if other := _used_instead(claim, receipt):
         raise Refused(
-            f"the tokens have the user in {claim}, but the node has applied this {method.lower()} to {other}: "
-            f"start it with --user-claim {claim} (user_claim in an issuers file), and repeat the call",
+            f"the tokens have the user in {claim}, but the node has applied this {method.lower()} to {other}: {cure}",
             "failed_precondition",
             "void",
         )

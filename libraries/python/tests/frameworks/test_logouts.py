@@ -90,6 +90,7 @@ def test_flask_follows_its_identity_claim(tmp_path, claim, setup):
     [
         ("sub", "user_id", None, True),
         ("uid", "email", None, True),
+        ("userID", "email", None, True),
         ("account", "email", "account", True),
         ("user_id", "sub", "user_id", True),
         ("account", "email", None, False),

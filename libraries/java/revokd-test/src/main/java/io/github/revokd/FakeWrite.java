@@ -32,7 +32,7 @@ final class FakeWrite {
     private final List<Map<String, String>> notes = new ArrayList<>();
     private String outcome;
     private boolean stillBlocked;
-    private FakeRefusal failure; // of a logout that was stored, but may miss tokens
+    private FakeRefusal failure; // of a write that was stored, but may miss tokens
 
     FakeWrite(FakeSettings settings, FakeRules rules, FakeTokens tokens, long now) {
         this.settings = settings;
@@ -57,9 +57,6 @@ final class FakeWrite {
             }
         } else {
             logoutByToken(request, scope);
-        }
-        if (failure != null) {
-            throw failure;
         }
         return answer();
     }
@@ -106,6 +103,7 @@ final class FakeWrite {
                 }
                 rules.cut(match, now + 1, List.of(), now + 1 + settings.maxAge());
             }
+            failIfVoid();
         }
         return answer();
     }
@@ -117,6 +115,7 @@ final class FakeWrite {
         Map<String, Object> match = target(request);
         if (!rules.blocked(match, now, settings)) {
             note("not_blocked", "there was no such block. Tokens that were revoked stay revoked");
+            failIfVoid();
         }
         rules.unblock(match, settings);
         outcome = "OUTCOME_UNBLOCKED";
@@ -132,10 +131,14 @@ final class FakeWrite {
             throw FakeRefusal.invalid("missing", "who.user must not be empty");
         }
         cut(who(who, request.has("userClaim") ? request.text("userClaim") : settings.userClaim()), now + 1, List.of());
+        failIfVoid();
+        endSession(refreshToken(request));
+    }
+
+    private void failIfVoid() {
         if (notes.stream().anyMatch(note -> note.get("kind").equals("void_claim"))) {
             failure = FakeRefusal.precondition("void", "no token so far has had such an id: see userClaim");
         }
-        endSession(refreshToken(request));
     }
 
     private void logoutByToken(FakeRequest request, String scope) {
@@ -348,6 +351,9 @@ final class FakeWrite {
     }
 
     private Map<String, Object> answer() {
+        if (failure != null) {
+            throw failure;
+        }
         Map<String, Object> answer = new HashMap<>(Map.of("outcome", outcome, "notes", notes));
         answer.put("receipt", FakeNode.RECEIPT);
         if (usableAfter > 0 && !stillBlocked) {

@@ -143,6 +143,15 @@ class FakeRevokdTest {
         assertEquals("malformed", assertThrows(RevokdException.Refused.class, () -> revokd.logoutUser("null")).kind());
     }
 
+    @Test
+    void aBlockByTheWrongKindOfIdIsStoredAndRefused(FakeRevokd fake) {
+        at(fake, NOON);
+        revokd.allow(token(NOON, Map.of("sub", "ann@example.com")));
+        assertEquals("void", assertThrows(RevokdException.Refused.class, () -> revokd.blockUser("42")).kind());
+        revokd.unblockUser("42");
+        assertEquals("void", assertThrows(RevokdException.Refused.class, () -> revokd.unblockUser("42")).kind());
+    }
+
     @ParameterizedTest
     @ValueSource(strings = {"auth0|5f7c", "ann.lee+x@example.com", "Ann Lee", "zo\u00eb", "-7", "urn:user:1", "1e5f00"})
     void usualIdsAreImitated(String id) {

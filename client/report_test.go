@@ -42,7 +42,7 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 			name: "no user claim, so the write matches no token", claims: `"ID":"7","iat":$NOW`,
 			notes: []string{"claim_not_seen", "void_claim"},
 		},
-		{name: "no iat, which a cutoff needs", claims: `"sub":"7"`, notes: []string{"needs_iat"}},
+		{name: "another user's token has no iat", claims: `"sub":"8"`, notes: []string{"needs_iat"}},
 		{
 			name: "users are emails and not numbers, in Filter mode", claims: `"sub":"a@b.example","iat":$NOW`,
 			mode: Filter, notes: []string{"form_not_seen", "void_claim"},
@@ -191,6 +191,21 @@ func TestFailedBlockIsInForce(t *testing.T) {
 		}
 		if v := c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`)); v.Status != revocation.Revoked {
 			t.Errorf("Check = %v, want revoked", v)
+		}
+	})
+}
+
+// If the user's own token has no iat, a cutoff would reject the next login too, so the node refuses it.
+func TestLockoutIsRefusedForTokenCheckedByClient(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		c.Check(rig.ClaimsWith(t, `"sub":"7"`))
+
+		r, err := c.RevokeWho(t.Context(), User(7))
+		if err == nil || !strings.Contains(err.Error(), "nothing was revoked") || r.After != "" {
+			t.Errorf("RevokeWho = %+v, %v, want no consistency token, and the error that nothing was revoked", r, err)
 		}
 	})
 }

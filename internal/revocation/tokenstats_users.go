@@ -61,7 +61,8 @@ func (u *userStats) speakFor(user string) bool {
 }
 
 // SharedID returns the claim that tells users apart, if m names a user by an id that all of them have. Otherwise it
-// returns "". A user can rename an account, so names count only beside an id that consists of words.
+// returns "". A user can rename an account, and a row id may be that of the token, so these claims count only beside an
+// id that consists of words.
 func (s *TokenStats) SharedID(p *Policy, m Match) (claim string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +71,7 @@ func (s *TokenStats) SharedID(p *Policy, m Match) (claim string) {
 		for name, people := range t.Users.People {
 			if len(people) == minPeople && p.settings(issuer).UserClaim == "" && p.isForAllOfSub(m) &&
 				idTagOf(id) == t.Users.Sole && (claim == "" || compareByIDLikelihood(name, claim) < 0) &&
-				(!profileClaimPattern.MatchString(name) || placeholderPattern.MatchString(id)) {
+				(!profileClaimPattern.MatchString(name) && !isRowIDClaim(name) || placeholderPattern.MatchString(id)) {
 				claim = name
 			}
 		}

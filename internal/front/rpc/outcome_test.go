@@ -190,6 +190,7 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 		"a number beside ids":         {seen: []string{`"sub":"1","userId":$`}, n: 3, refused: true},
 		"one new name":                {seen: []string{constant}, n: 2},
 		"many names of a number":      {seen: []string{`"sub":"4711","username":"u$"`}, n: 9},
+		"ids of tokens":               {seen: []string{`"sub":"4711","id":$`}, n: 9},
 		"many names, then a stranger": {seen: []string{constant, `"sub":"bob"`}, n: 9},
 		"sub is stated":               {seen: []string{constant}, n: 3, claim: "sub"},
 	} {

@@ -72,6 +72,16 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	return name, true
 }
 
+// MayNameSession reports whether the id that [Keys.Find] has taken for a jti may be a session's instead, as in
+// session:revoked:7. The key cannot tell, so setting it revokes both. A layout of --redis-key settles the question.
+func (k *Keys) MayNameSession(key []byte, name *Name) bool {
+	if name.JWT || name.User || !scanWords(stripLibraryPrefix(name.Prefix)).has(wordSession) {
+		return false
+	}
+	_, _, l := k.matchLayout(stripLibraryPrefix(key))
+	return l == nil
+}
+
 // matchLayout returns the first configured layout that matches a key, and the position of the id. l is nil if none
 // matches.
 func (k *Keys) matchLayout(text []byte) (from, to int, l *layout) {

@@ -3,7 +3,7 @@ package denylist
 import "bytes"
 
 // wordClass is a set of flags that says what a word in a key, such as "blacklist" or "user", implies about the id.
-type wordClass uint8
+type wordClass uint16
 
 const (
 	wordRevoked   wordClass = 1 << iota // the id is revoked
@@ -14,6 +14,7 @@ const (
 	wordCutoff                          // refines wordNotToken: the value is a time, and older tokens are revoked
 	wordUnrelated                       // refines wordNotToken: the word is about neither a user nor a time
 	wordTime                            // refines wordNotToken: the value says when something happened
+	wordSession                         // refines wordUnrelated: the word is about a session
 )
 
 // classOfWord returns the class of a lower-case word, or 0 if the word is unknown.
@@ -36,7 +37,7 @@ func classOfWord(word []byte) wordClass {
 		"phone", "domain", "domains", "host", "url", "by", "count", "counter", "total", "size", "reason", "attempts", "version":
 		return wordNotToken | wordUnrelated
 	case "session", "sessions", "sess", "sid":
-		return wordNotToken | wordUnrelated | wordActive
+		return wordNotToken | wordUnrelated | wordActive | wordSession
 	case "cache", "cached", "whitelist", "whitelisted", "allowlist", "allowlisted", "allow", "allowed", "valid", "active", "login":
 		return wordActive
 	}

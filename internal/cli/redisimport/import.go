@@ -168,15 +168,16 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 // the key's Redis value. until is the key's expiry.
 func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
 	l.report.Found++
-	m := &pb.RevokeRequest{}
+	m, who := &pb.RevokeRequest{}, &pb.Who{}
+	if l.cfg.Issuer != "" {
+		who.Issuer = &l.cfg.Issuer
+	}
+
 	switch {
 	case e.JWT: // the token's exp sets the expiry
 		m.Target = &pb.RevokeRequest_Token{Token: string(e.ID)}
 	case e.User:
-		who := &pb.Who{User: string(e.ID)}
-		if l.cfg.Issuer != "" {
-			who.Issuer = &l.cfg.Issuer
-		}
+		who.User = string(e.ID)
 		m.Target = &pb.RevokeRequest_Who{Who: who}
 		m.IssuedBefore = timestamppb.New(time.UnixMilli(e.Cutoff))
 		e.Attachment.Until = until.UnixMilli()
@@ -193,6 +194,18 @@ func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool,
 	if withValue {
 		m.Attachment = connectapi.Attachment(&e.Attachment)
 	}
+	if !l.cfg.Keys.MayNameSession([]byte(e.Attachment.Name), &e.Name) {
+		return l.writeRequest(out, m)
+	}
+
+	l.report.Found++
+	who.Session = string(e.ID)
+	session := &pb.RevokeRequest{Target: &pb.RevokeRequest_Who{Who: who}, ExpiresAt: m.GetExpiresAt(), Endless: true}
+	return cmp.Or(l.writeRequest(out, m), l.writeRequest(out, session))
+}
+
+// writeRequest writes m to out, or passes it to the function of [List.ReadRequests].
+func (l *List) writeRequest(out io.Writer, m *pb.RevokeRequest) error {
 	if l.found != nil {
 		l.found(m)
 		return nil

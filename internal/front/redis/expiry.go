@@ -29,6 +29,7 @@ func (e *keyState) isProvisional() bool { return e.expiresAt == int64(revocation
 func (c *conn) extend(e *keyState, until int64, reply string) {
 	name, _ := c.server.keys.Find(e.key)
 	r := requestOf(&name)
+	r.AlsoSession = c.server.keys.MayNameSession(e.key, &name)
 	r.Attachment = &revocation.Attachment{Name: string(e.key), Group: string(denylist.AppendGroup(nil, name.Prefix))}
 	switch {
 	case name.JWT: // the key is kept until the token's exp, and reads as revoked from then on

@@ -21,6 +21,8 @@ type request struct {
 	Until   int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
 	Endless bool  // if Until is 0, it lasts for good instead
 	Reason  revocation.Reason
+	// AlsoSession is true if JTI may be a session id instead. The session with that id is then revoked too.
+	AlsoSession bool
 	// WantsOutcome is true for REVOKD.REVOKE, whose reply describes the result of the write instead of being +OK.
 	WantsOutcome bool
 	// After is used only by checks. It is the "after" value from the reply to an earlier write, which the check must
@@ -66,8 +68,8 @@ func (r *request) valueSize() int {
 	return len(r.Attachment.Value)
 }
 
-// id returns the JWT, jti or user that the request names.
-func (r *request) id() string { return cmp.Or(r.JWT, r.JTI, r.User) }
+// id returns the JWT, jti, user or session that the request names.
+func (r *request) id() string { return cmp.Or(r.JWT, r.JTI, r.User, r.Session) }
 
 // requestOf returns the request that revokes the token or user that a key names.
 func requestOf(name *denylist.Name) (r request) {
@@ -112,6 +114,7 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 // queueRevocations adds revocations to the batch that is written before the next reply. reply is sent if all of them
 // succeed. If reply is empty, list must have one request, and the reply describes its result.
 func (c *conn) queueRevocations(reply string, list ...request) {
+	list = withSessions(list)
 	if len(c.batchedRevocations)+len(list) > service.MaxWrites || c.conflictsWithBatch(list) {
 		c.flushWrites()
 	}
@@ -122,6 +125,19 @@ func (c *conn) queueRevocations(reply string, list ...request) {
 	}
 	c.batchedRevocations = append(c.batchedRevocations, list...)
 	c.deferredReplies = append(c.deferredReplies, deferredReply{len(list), reply})
+}
+
+// withSessions appends to list the revocations of the sessions that its requests may mean. Each has the attachment of
+// its key too, so that it follows the key's TTL.
+func withSessions(list []request) []request {
+	for i := range len(list) {
+		if list[i].AlsoSession {
+			session := list[i]
+			session.Session, session.JTI = session.JTI, ""
+			list = append(list, session)
+		}
+	}
+	return list
 }
 
 // conflictsWithBatch reports whether list gives a different value to an id that is already in the batch. The batch must
@@ -237,6 +253,7 @@ func (c *conn) requestForSet(key, value []byte, o denylist.Options) (r request, 
 	e, err := c.server.keys.Entry(key, value)
 	attachment := e.Attachment // copied, because a pointer into e would move all of e to the heap
 	r = requestOf(&e.Name)
+	r.AlsoSession = c.server.keys.MayNameSession(key, &e.Name)
 	r.Cutoff = e.Cutoff
 	r.Attachment = &attachment
 	r.setExpiry(o.Until)
@@ -247,7 +264,7 @@ func (c *conn) requestForSet(key, value []byte, o denylist.Options) (r request, 
 // denylist after all, an application that ignores errors must not lose its logouts.
 func (c *conn) refuseAsSession(list ...request) {
 	c.flushWrites()
-	_, _, _ = c.write(list) // the reply is an error in any case
+	_, _, _ = c.write(withSessions(list)) // the reply is an error in any case
 	c.failWithError(denylist.ErrMaybeSession)
 }
 

@@ -14,11 +14,14 @@ type Call struct {
 	Caller *Caller // nil for an admin who needs no credential
 	// Untrusted says that the caller is unauthenticated. Such a request is audited only if it changes something.
 	Untrusted bool
-	From      string // address of the connection
-	Service   string // full name of the service of an RPC; empty for other protocols
-	Method    string // the method's name in the audit log
-	ID        string // the request id; if empty, one is generated for the audit log
-	Trace     string // the header traceparent (W3C); may be empty
+	// MustBeSeen makes a write fail if no check can see it. It is set for commands and Redis clients. An application
+	// that calls the API may check in a way of which no node knows yet.
+	MustBeSeen bool
+	From       string // address of the connection
+	Service    string // full name of the service of an RPC; empty for other protocols
+	Method     string // the method's name in the audit log
+	ID         string // the request id; if empty, one is generated for the audit log
+	Trace      string // the header traceparent (W3C); may be empty
 	// Err is set if the protocol layer has already refused the request. The service then only audits it.
 	Err error
 }

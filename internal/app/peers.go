@@ -240,12 +240,12 @@ func (a *agent) fetchPolicy(ctx context.Context, name, addr string) (revocation.
 // summary.
 func (a *agent) exchangeReports(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
 	client, url := a.peerEndpoint(name, addr)
-	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Mutual: true}
+	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Checks: ours.Checks, Mutual: true}
 	res, err := revokdv1connect.NewReplicationServiceClient(client, url).Report(ctx, connect.NewRequest(m))
 	if err != nil {
 		return node.Report{}, err
 	}
-	return node.Report{Seen: res.Msg.GetSeen(), Hearsay: res.Msg.GetHearsay()}, nil
+	return node.Report{Seen: res.Msg.GetSeen(), Hearsay: res.Msg.GetHearsay(), Checks: res.Msg.GetChecks()}, nil
 }
 
 var (

@@ -12,7 +12,8 @@
 // files are grouped by job:
 //
 //	checks       check.go, check_after.go (consistency tokens), check_quorum.go (quorum reads),
-//	             check_summary.go (cached tokens), query.go (other reads of the table)
+//	             check_summary.go (cached tokens), query.go (other reads of the table),
+//	             check_ways.go (how applications check)
 //	writes       write.go (the steps), write_plan.go, write_commit.go (sequence numbers, merge, fsync),
 //	             write_ack.go (quorum), write_options.go, write_result.go, write_buffers.go, write_progress.go and
 //	             write_idempotency.go (retries), write_dryrun.go and write_sandbox.go (dry runs),

@@ -33,6 +33,7 @@ const (
 	metaNewcomer     = "newcomer"         // present while a new node's claim names differ from the voters'
 	metaNeverUsed    = "blank"            // present as long as the node has never held a record
 	metaTokenStats   = "seen"             // the claim names seen in tokens (revocation.TokenStats), in pieces
+	metaCheckWays    = "checks"           // how applications check tokens (checkWays), JSON in pieces
 	metaID           = lineage.IDKey      // 8 random bytes that relate the backups of this journal
 	metaOwnerName    = "node"             // the name of the node that owns the journal; absent in a new one
 )
@@ -95,7 +96,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	// Store urgent metadata, and retry what the disk has refused.
 	g.Go(func() error {
 		return n.every(ctx, diskRetryInterval, func() {
-			if !n.policyOnDisk.Load() || n.replicator.origins.hasUrgent() || n.tokenStats.trusted.Urgent() {
+			_, newWays := n.checkWays.state()
+			if !n.policyOnDisk.Load() || n.replicator.origins.hasUrgent() || n.tokenStats.trusted.Urgent() || newWays {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
 			n.replicator.mu.Lock()

@@ -40,6 +40,7 @@ type housekeeping struct {
 // assign adds all metadata that has changed to b.
 func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	n.putTokenStats(b) // the claim names seen in tokens
+	n.putCheckWays(b)
 
 	// A new policy needs the limits of earlier ones only if this node or a peer has ever held a record.
 	switch {

@@ -233,6 +233,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		n.tokenStats.trusted.Unmarshal(b)
 		n.tokenStats.all.Unmarshal(b)
 	}
+	n.restoreCheckWays()
 
 	// A journal without a stored time is new, so it has never held a record.
 	_, blank := n.journal.Get(metaNeverUsed)

@@ -73,6 +73,7 @@ type Node struct {
 
 	checkSampler checkSampler // recent checks, for dry runs
 
+	checkWays     checkWays   // how applications check tokens, to fail the writes that none can see
 	tokenStats    tokenStats  // what valid tokens look like, for warnings to writers
 	warnedLockout atomic.Bool // warnIfLockedOut has logged its warning
 	neverUsed     atomic.Bool // the node has never held a record

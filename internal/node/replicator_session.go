@@ -184,6 +184,9 @@ func (r *replicator) unregister(s *session) {
 // receiveLoop handles messages until the session ends. It pauses while more than maxUnwrittenBytes wait for the disk.
 func (r *replicator) receiveLoop(s *session) {
 	for {
+		if s.peer.Client { // it checks whole tokens, which the node does not see
+			r.n.SawCheck()
+		}
 		message, err := s.stream.Receive()
 		if err != nil {
 			s.fail(err)

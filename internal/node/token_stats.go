@@ -128,12 +128,14 @@ type Report struct {
 	Seen []byte // the encoded statistics that the sender trusts
 	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
 	Hearsay []byte
+	Checks  []byte // from a node: the ways in which applications check tokens; see check_ways.go
 }
 
 // Report returns what the node knows about tokens, for another node.
 func (n *Node) Report() Report {
 	now := n.statsClock()
-	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now)}
+	checks, _ := n.checkWays.encode()
+	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now), checks}
 }
 
 // Learn merges the report of another node or a client replica into the token statistics. limited is the [Writer.ID] of
@@ -145,28 +147,32 @@ func (n *Node) Learn(r Report, limited string) {
 	n.tokenStats.all.Merge(policy, r.Seen, now)
 	n.tokenStats.all.Merge(policy, r.Hearsay, now)
 	n.tokenStats.reportedBy(limited).Merge(policy, r.Seen, now)
+	if limited == "" {
+		n.checkWays.merge(r.Checks, silentWayTTL, n.Now())
+	}
 }
 
 // exchangeReportsLoop exchanges reports on tokens with the connected nodes whenever this node has learned something,
 // because any node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one
 // makes up for it, as does the periodic poll of the peers' policies.
 func (m *membership) exchangeReportsLoop(ctx context.Context) error {
-	// A node gets a report when its session is new, or when the version of either statistic has changed.
+	// A node gets a report when its session is new, or when the version of any of its parts has changed.
 	type state struct {
-		session      replication.PeerID
-		trusted, all uint64
+		session            replication.PeerID
+		trusted, all, ways uint64
 	}
 	var lastReport map[string]state
 	return m.n.every(ctx, tickInterval, func() {
 		trusted, all := m.n.tokenStats.trusted.Version(), m.n.tokenStats.all.Version()
-		if all == 0 { // the node knows of no token yet
+		ways, _ := m.n.checkWays.state()
+		if all == 0 && ways == 0 { // the node knows of no token and no check yet
 			return
 		}
 
 		next := make(map[string]state, len(lastReport))
 		var calls sync.WaitGroup
 		for name, id := range m.n.replicator.peerSessions() {
-			next[name] = state{id, trusted, all}
+			next[name] = state{id, trusted, all, ways}
 			if next[name] != lastReport[name] {
 				calls.Go(func() { m.exchangeReports(ctx, name) })
 			}

@@ -41,7 +41,7 @@ func (w *Writer) WriteOne(ctx context.Context, by Call, req WriteRequest, opts O
 	j := w.write(ctx, by, requests, opts)
 	results, receipt, err := j.results, j.receipt, cmp.Or(j.err, j.results[0].Err)
 	if err == nil {
-		err = refusal.Verbose(w.outcome(intentOf(by.Caller, &req, &j.main), &j.main, results[:1]))
+		err = w.outcomeOfOne(j, 0, &j.main, w.peerAsker(ctx, &by))
 	}
 	logoutErr = cmp.Or(logoutErr, results[len(results)-1].Err)
 	if err == nil && logoutErr != nil {

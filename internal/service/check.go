@@ -80,6 +80,9 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		standing.Judge(&res.Verdict)
 	} else {
 		c.parseOrVerify(ctx, &req, &res)
+		if res.Err == nil && !req.ByCommand {
+			c.noteCheck()
+		}
 	}
 
 	// Look the claims up, unless the first step has decided.

@@ -27,6 +27,7 @@ type CheckRequest struct {
 	NoWait     bool       // do not wait for After
 	Brief      bool       // with Text: wait only briefly for a quorum, and ask no node
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
+	ByCommand  bool       // the caller is a command of revokd, not an application
 
 	skipsCache bool // the replica may lack a write, so it cannot clear a cached token
 }

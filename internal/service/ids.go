@@ -23,7 +23,9 @@ type IDs struct {
 	Caller     *access.Caller // who asks; if no issuer is given, the one in its grants is used
 	// IgnoreExpired makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
 	IgnoreExpired bool
-	Scratch       *Scratch // reusable memory; required for [Checker.Check]
+	// OfUserKey says that the check only precedes the lookup of a user's Redis key, so no application gets its verdict.
+	OfUserKey bool
+	Scratch   *Scratch // reusable memory; required for [Checker.Check]
 }
 
 // Scratch is reusable memory for the checks of one connection. With it, a lookup by jti allocates nothing.
@@ -32,6 +34,8 @@ type Scratch struct {
 	caller   *access.Caller
 	tokens   []revocation.Claims // the synthetic tokens, one for each issuer
 	issuedAt int64               // the iat of tokens, Unix milliseconds
+
+	byJTI, byUserKey notedLookup // the last lookup of each kind that the node was told of
 }
 
 // checkIDs checks the synthetic tokens for req.IDs, and sets res.Verdict or res.Err.
@@ -50,6 +54,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 		return
 	}
 	res.Verdict = c.checkSyntheticTokens(tokens)
+	c.noteLookup(ids)
 
 	// The fast path dates its tokens by the jump-filtered clock, which lags after a start, so a cutoff may revoke them
 	// wrongly. If a cutoff has matched, or the jti alone has not sufficed for a verdict (CauseText), check again with

@@ -79,6 +79,8 @@ func (w *Writer) Logout(
 
 	// The main revocation is stored, but the logout may still miss tokens or lock the user out. outcomeErr says so.
 	result := plan.mergeResults(results)
+	plan.askPeers = w.peerAsker(ctx, &by)
+	plan.revokesJTI = req.Scope == LogoutSession && hasJTI(plan.firstToken)
 	outcomeErr := cmp.Or(w.outcome(&plan.intent, &j.main, results), lockoutError(&results[0], opts))
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node

@@ -22,6 +22,10 @@ type intent struct {
 	cutsOffNow bool
 	// login is the access token of a logout that means its whole login, and has no refresh token.
 	login *revocation.Claims
+	// askPeers is set if the call fails when no check can see it. It brings the node's knowledge of checks up to date.
+	askPeers func()
+	// revokesJTI is set if the call is about one login, and revokes the jti of its token.
+	revokesJTI bool
 
 	mustRevoke    []*revocation.Claims // the call's tokens that must not be active afterwards
 	incompleteErr error                // what these tokens have already shown that the write misses
@@ -39,6 +43,13 @@ func intentOf(by *access.Caller, req *WriteRequest, r *revocation.Request) *inte
 		in.mustRevoke = []*revocation.Claims{r.Token}
 	}
 	return in
+}
+
+// outcomeOfOne is [Writer.outcome] for request i of j, taken as a call of its own. r is that request, as resolved.
+func (w *Writer) outcomeOfOne(j *job, i int, r *revocation.Request, askPeers func()) error {
+	in := intentOf(j.by.Caller, &j.requests[i], r)
+	in.askPeers = askPeers
+	return refusal.Verbose(w.outcome(in, r, j.results[i:i+1]))
 }
 
 // outcome returns an error if a stored write has not done what it says. main is its first request, as resolved. The
@@ -72,7 +83,7 @@ func (w *Writer) outcome(in *intent, main *revocation.Request, results []Result)
 	if why != "" {
 		return refusal.Because(refusal.ErrIncomplete, why)
 	}
-	return nil
+	return w.unseenError(in, main, results[0].Rule)
 }
 
 // stillActive returns the cause and the cure if one of tokens is active after a write with the given cutoff, or none.

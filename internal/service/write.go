@@ -110,7 +110,8 @@ type job struct {
 	options  Options
 
 	// The outcome. results, matches and searchKeys are indexed like requests.
-	main       revocation.Request // the first request, as resolved
+	main       revocation.Request          // the first request, as resolved
+	judged     map[int]*revocation.Request // likewise those with WantsOutcome, by their index
 	results    []Result
 	matches    []revocation.Match               // the resolved matches; nil unless AuditValues is set
 	searchKeys map[int][]revocation.Fingerprint // see [Writer.searchKeys]
@@ -126,6 +127,14 @@ func (w *Writer) Write(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
 	j := w.write(ctx, by, requests, opts)
+	if j.err == nil && j.judged != nil {
+		askPeers := w.peerAsker(ctx, j.by)
+		for i, r := range j.judged {
+			if j.results[i].Err == nil {
+				j.results[i].Err = w.outcomeOfOne(j, i, r, askPeers)
+			}
+		}
+	}
 	return j.results, j.receipt, j.err
 }
 
@@ -185,6 +194,12 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 		j.results[i].Err = err
 		if i == 0 {
 			j.main = r
+		}
+		if j.requests[i].WantsOutcome {
+			if j.judged == nil {
+				j.judged = map[int]*revocation.Request{}
+			}
+			j.judged[i] = new(r)
 		}
 		if about := w.searchKeys(&j.requests[i], &r); about != nil {
 			if j.searchKeys == nil {

@@ -19,6 +19,9 @@ type WriteRequest struct {
 	Comment    string          // free text for the audit log
 	// Origin is the verified token that has led to the request, if any. The audit log files the write under its ids.
 	Origin *revocation.Claims
+	// WantsOutcome makes [Writer.Write] set the result's Err to the error of [Writer.WriteOne], although the request
+	// is stored. It is not for [Options.GroupCommit].
+	WantsOutcome bool
 
 	Err        error    // why the request could not be parsed or planned; Write then refuses and audits it
 	ClaimNames []string // with Err: the names of the claims in the match, for the audit

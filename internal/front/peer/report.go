@@ -14,10 +14,11 @@ import (
 func (f *Front) mergeClaimReport(
 	_ context.Context, call *server.Request, m *pb.ReportRequest,
 ) (*pb.ReportResponse, error) {
-	f.node.Learn(node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()}, call.Caller.LimitedID())
+	theirs := node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay(), Checks: m.GetChecks()}
+	f.node.Learn(theirs, call.Caller.LimitedID())
 	if !m.GetMutual() || !call.Caller.Has(access.AdminsAndNodes) {
 		return &pb.ReportResponse{}, nil
 	}
 	ours := f.node.Report()
-	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay}, nil
+	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay, Checks: ours.Checks}, nil
 }

@@ -86,7 +86,8 @@ func (c *conn) lookUpLegacyUserKey(e *keyState) error {
 		return nil
 	}
 
-	a, err := c.check(c.checkRequestFor(service.IDs{JTI: string(e.key[e.idStart:e.idEnd]), IgnoreExpired: true}))
+	ids := service.IDs{JTI: string(e.key[e.idStart:e.idEnd]), IgnoreExpired: true, OfUserKey: true}
+	a, err := c.check(c.checkRequestFor(ids))
 	if rule := a.Verdict.Rule; a.Status == service.Revoked && rule.Class == revocation.ClassDeny && rule.Value <= until {
 		e.revoked = true
 		e.expiresAt = int64(rule.ExpiresAt)

@@ -60,7 +60,7 @@ func (c *conn) authorize(write bool) error {
 }
 
 func (c *conn) serviceCall(by *access.Caller) service.Call {
-	return service.Call{Caller: by, From: c.sender.Addr, Method: "redis"}
+	return service.Call{Caller: by, From: c.sender.Addr, Method: "redis", MustBeSeen: true}
 }
 
 // login authenticates the client with a bearer token. On failure it replies with an error, and the client keeps its

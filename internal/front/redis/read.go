@@ -88,11 +88,11 @@ const errCutoffIncomplete denylist.Error = "LOADING revokd cannot judge: the tim
 // first runs a check, only to fail if this node's data is too stale to be trusted.
 func (c *conn) lookUpUserKey(e *keyState) error {
 	id := e.key[e.idStart:e.idEnd]
-	answer, err := c.check(c.checkRequestFor(service.IDs{Roles: wire.Roles{User: string(id)}}))
+	answer, err := c.check(c.checkRequestFor(service.IDs{Roles: wire.Roles{User: string(id)}, OfUserKey: true}))
 	// A stale node reports an error only for ids that it does not know as revoked. So if the user is revoked, test for
 	// staleness with a random jti.
 	if answer.Status == service.Revoked {
-		_, err = c.check(c.checkRequestFor(service.IDs{JTI: rand.Text()}))
+		_, err = c.check(c.checkRequestFor(service.IDs{JTI: rand.Text(), OfUserKey: true}))
 	}
 	if err != nil {
 		return err

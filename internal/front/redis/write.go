@@ -38,6 +38,7 @@ func (r *request) writeRequest() service.WriteRequest {
 	o.ExpiresAt = r.Until
 	o.Endless = r.Endless || r.Until != 0 // a TTL may exceed the node's ceiling
 	o.Reason = r.Reason
+	o.WantsOutcome = r.WantsOutcome
 	o.IssuedBefore = r.Cutoff
 	o.Attachment = r.Attachment
 	// For a user's key, the client's TTL only limits how long the value can be read. The node keeps the revocation

@@ -73,3 +73,29 @@ func TestForwardsLogouts(t *testing.T) {
 		t.Errorf("Logout while the replica lags = %+v, want the error kind no_node", r)
 	}
 }
+
+// REVOKD.REVOKE fails where the API's Revoke does, at a sidecar and at a node, and the others in its pipeline do not.
+func TestRedisRevokeFailsLikeAPI(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	atNode := apitest.DialRedis(t, s.node.ServeRedis())
+	atNode.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK")
+
+	// No cutoff covers a token that is dated so far ahead.
+	ahead := s.Mint(devissuer.Params{Sub: "canary", IssuedAt: apitest.Noon.Add(50 * time.Second)})
+	want := s.Post("Revoke", `{"token":"`+ahead+`","scope":"SCOPE_SUBJECT"}`).Detail
+	if want.GetKind() != "incomplete" {
+		t.Fatalf("Revoke = %v, want the error kind incomplete", want)
+	}
+
+	for _, c := range []*apitest.RedisConn{atNode, apitest.DialRedis(t, s.redis)} {
+		c.Send("REVOKD.REVOKE", "ID", "a")
+		c.Send("REVOKD.REVOKE", "TOKEN", ahead, "SCOPE", "USER")
+		c.Send("SETEX", "blacklist:b", "60", "1")
+		for i, part := range []string{`"outcome"`, want.GetLimit(), "+OK"} {
+			if got := c.Answer(); !strings.Contains(got, part) {
+				t.Errorf("reply %d = %s, want %q in it", i, got, part)
+			}
+		}
+	}
+}

@@ -22,6 +22,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 	logout.Verified = m.GetVerified() || f.adapterVerified(r, "token")
 	logout.RefreshVerified = m.GetRefreshTokenVerified() || f.adapterVerified(r, "refreshToken")
 	logout.ByCommand = r.Header[wire.HeaderCommand] != nil
+	r.MustBeSeen = logout.ByCommand
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {

@@ -96,8 +96,9 @@ func (f *Front) checkOne(
 
 	q.NoWait = noWait
 	q.SharedRead = read
+	q.ByCommand = r.Header[wire.HeaderCommand] != nil
 	// A command sends batches only in the dry run of an import, which must leave the node's view of tokens as it is.
-	q.Freshness.Synthetic = read != nil && r.Header[wire.HeaderCommand] != nil
+	q.Freshness.Synthetic = read != nil && q.ByCommand
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err
@@ -173,7 +174,7 @@ func (f *Front) writeOne(
 	ctx context.Context, r *server.Request, o service.WriteRequest, m *pb.WriteOptions,
 ) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m)
-	r.Err = cmp.Or(r.Err, err)
+	r.Err, r.MustBeSeen = cmp.Or(r.Err, err), r.Header[wire.HeaderCommand] != nil
 	result, receipt, err := f.writer.WriteOne(ctx, r.Call, o, options)
 	if err != nil {
 		return nil, f.writeError(r, err, &receipt)
@@ -202,6 +203,11 @@ func (f *Front) revokeBatch(
 	countErr := connectapi.Count(len(m.GetItems()), 1)
 	if countErr == nil {
 		requests = revokeRequests(m.GetItems())
+	}
+	if r.Header[wire.HeaderOutcome] != nil {
+		for i := range requests {
+			requests[i].WantsOutcome = requests[i].Attachment == nil
+		}
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err = cmp.Or(r.Err, err, countErr)

@@ -71,6 +71,11 @@ func (a Actions) Names() (names []string) {
 // Has reports whether the set allows all of needs.
 func (a Actions) Has(needs Actions) bool { return a == 0 || needs&^a == 0 }
 
+// Allows reports whether the set has the actions that r needs.
+func (a Actions) Allows(p *revocation.Policy, r *revocation.Request) bool {
+	return a.checkRequest(p, r) == nil
+}
+
 // checkRequest refuses a request that needs an action outside of the set.
 func (a Actions) checkRequest(p *revocation.Policy, r *revocation.Request) error {
 	if a == 0 {

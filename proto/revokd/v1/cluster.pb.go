@@ -31,6 +31,7 @@ type ReportRequest struct {
 	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`       // JSON of package revocation: names and formats of claims, never their values
 	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"` // from a node: the same with the reports of credentials that may not revoke every user
 	Mutual        bool                   `protobuf:"varint,3,opt,name=mutual,proto3" json:"mutual,omitempty"`  // from a node: it asks for the report of the other one
+	Checks        []byte                 `protobuf:"bytes,4,opt,name=checks,proto3" json:"checks,omitempty"`   // from a node: JSON of package node that says how applications check tokens
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,10 +87,18 @@ func (x *ReportRequest) GetMutual() bool {
 	return false
 }
 
+func (x *ReportRequest) GetChecks() []byte {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
 type ReportResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`
 	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"`
+	Checks        []byte                 `protobuf:"bytes,3,opt,name=checks,proto3" json:"checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +143,13 @@ func (x *ReportResponse) GetSeen() []byte {
 func (x *ReportResponse) GetHearsay() []byte {
 	if x != nil {
 		return x.Hearsay
+	}
+	return nil
+}
+
+func (x *ReportResponse) GetChecks() []byte {
+	if x != nil {
+		return x.Checks
 	}
 	return nil
 }
@@ -3061,14 +3077,16 @@ var File_revokd_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"U\n" +
+	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"m\n" +
 	"\rReportRequest\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
 	"\ahearsay\x18\x02 \x01(\fR\ahearsay\x12\x16\n" +
-	"\x06mutual\x18\x03 \x01(\bR\x06mutual\">\n" +
+	"\x06mutual\x18\x03 \x01(\bR\x06mutual\x12\x16\n" +
+	"\x06checks\x18\x04 \x01(\fR\x06checks\"V\n" +
 	"\x0eReportResponse\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
-	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"\x85\x02\n" +
+	"\ahearsay\x18\x02 \x01(\fR\ahearsay\x12\x16\n" +
+	"\x06checks\x18\x03 \x01(\fR\x06checks\"\x85\x02\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
 	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01\x12\x16\n" +

@@ -105,6 +105,9 @@ func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
 // Witness returns the cause and the cure if a stored write leaves tokens active that it is meant to cover, and
 // otherwise "". by may be nil.
 func (n *Node) Witness(w revocation.Intent, by *Writer) (why string) {
+	if w.CutAt == 0 && !w.AllOfUser && w.Login == nil { // it means only what it matches
+		return ""
+	}
 	w.Request = n.reach(*w.Request)
 	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
 		why = n.table.Witness(s, w, n.Now())

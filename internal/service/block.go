@@ -41,7 +41,7 @@ func (w *Writer) WriteOne(ctx context.Context, by Call, req WriteRequest, opts O
 	j := w.write(ctx, by, requests, opts)
 	results, receipt, err := j.results, j.receipt, cmp.Or(j.err, j.results[0].Err)
 	if err == nil {
-		err = w.outcomeOfOne(j, 0, &j.main, w.peerAsker(ctx, &by))
+		err = w.outcomeOfOne(j, 0, &j.resolved[0], w.peerAsker(ctx, &by))
 	}
 	logoutErr = cmp.Or(logoutErr, results[len(results)-1].Err)
 	if err == nil && logoutErr != nil {

@@ -81,7 +81,7 @@ func (w *Writer) Logout(
 	result := plan.mergeResults(results)
 	plan.askPeers = w.peerAsker(ctx, &by)
 	plan.revokesJTI = req.Scope == LogoutSession && hasJTI(plan.firstToken)
-	outcomeErr := cmp.Or(w.outcome(&plan.intent, &j.main, results), lockoutError(&results[0], opts))
+	outcomeErr := cmp.Or(w.outcome(&plan.intent, &j.resolved[0], results), lockoutError(&results[0], opts))
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
 	// cannot promise one, as for a blocked user, and then at least the cutoff must have passed. The write is finished,

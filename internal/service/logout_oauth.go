@@ -56,7 +56,7 @@ func (w *Writer) writeRevocation(ctx context.Context, by Call, p *logoutPlan) (R
 	if err := cmp.Or(j.err, j.results[0].Err); err != nil {
 		return j.receipt, err
 	}
-	return j.receipt, refusal.Verbose(w.outcome(&p.intent, &j.main, j.results))
+	return j.receipt, refusal.Verbose(w.outcome(&p.intent, &j.resolved[0], j.results))
 }
 
 // rotates reports whether t is a refresh token that rotates, although neither it nor the caller says so.

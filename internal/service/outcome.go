@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/revokd/revokd/internal/access"
@@ -106,3 +107,21 @@ func (w *Writer) stillActive(tokens []*revocation.Claims, cutoff int64) string {
 // datedAheadAdvice is the cause and the cure if a cutoff cannot cover a token of the request.
 const datedAheadAdvice = "a token of the request is dated ahead of the node's clock, so the user's newest tokens may " +
 	"stay valid: " + revocation.FastClockAdvice
+
+// withPredictedFailure adds a note to the result of a dry run if the write would fail although it is stored. r is req
+// as resolved.
+func (w *Writer) withPredictedFailure(by Call, req *WriteRequest, r *revocation.Request, predicted Result) Result {
+	in := intentOf(by.Caller, req, r)
+	in.mustRevoke = nil // nothing was stored, so they are still active
+	err := w.outcome(in, r, []Result{predicted})
+	if err == nil {
+		return predicted
+	}
+
+	why := refusal.Of(refusal.Verbose(err)).Limit
+	if errors.Is(err, refusal.ErrVoid) {
+		why = "it matches no token" // another note has the cause
+	}
+	note := revocation.Note{Kind: revocation.NoteMayMiss, Message: "this would be stored, and then fail: " + why}
+	return predicted.WithNotes(append(slices.Clip(predicted.Notes()), note))
+}

@@ -109,9 +109,11 @@ type job struct {
 	requests []WriteRequest
 	options  Options
 
+	// The requests that have reached the node: resolved[n] comes from requests[index[n]].
+	resolved []revocation.Request
+	index    []int
+
 	// The outcome. results, matches and searchKeys are indexed like requests.
-	main       revocation.Request          // the first request, as resolved
-	judged     map[int]*revocation.Request // likewise those with WantsOutcome, by their index
 	results    []Result
 	matches    []revocation.Match               // the resolved matches; nil unless AuditValues is set
 	searchKeys map[int][]revocation.Fingerprint // see [Writer.searchKeys]
@@ -127,12 +129,10 @@ func (w *Writer) Write(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
 	j := w.write(ctx, by, requests, opts)
-	if j.err == nil && j.judged != nil {
-		askPeers := w.peerAsker(ctx, j.by)
-		for i, r := range j.judged {
-			if j.results[i].Err == nil {
-				j.results[i].Err = w.outcomeOfOne(j, i, r, askPeers)
-			}
+	askPeers := w.peerAsker(ctx, j.by)
+	for n, i := range j.index {
+		if j.err == nil && j.results[i].Err == nil && requests[i].WantsOutcome {
+			j.results[i].Err = w.outcomeOfOne(j, i, &j.resolved[n], askPeers)
 		}
 	}
 	return j.results, j.receipt, j.err
@@ -192,15 +192,6 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 	for i := range j.requests {
 		r, err := w.resolveOne(ctx, j.by.Caller, &j.requests[i], refetchModeFor(len(j.requests), j.options.Streamed))
 		j.results[i].Err = err
-		if i == 0 {
-			j.main = r
-		}
-		if j.requests[i].WantsOutcome {
-			if j.judged == nil {
-				j.judged = map[int]*revocation.Request{}
-			}
-			j.judged[i] = new(r)
-		}
 		if about := w.searchKeys(&j.requests[i], &r); about != nil {
 			if j.searchKeys == nil {
 				j.searchKeys = map[int][]revocation.Fingerprint{}
@@ -228,6 +219,7 @@ func (w *Writer) resolveAndWrite(ctx context.Context, j *job) error {
 		return err
 	}
 
+	j.resolved, j.index = resolved, index
 	opts := j.options.WriteOptions
 	inList := j.options.FirstItem > 0
 	opts.Writer = writerIdentity(j.by.Caller, j.options.WaitForRateLimit)

@@ -72,6 +72,7 @@ func encodeWrite(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 		ExpiresAt: timestampOf(getAndClear(&o.ExpiresAt)), IssuedBefore: timestampOf(getAndClear(&o.IssuedBefore)),
 		Endless: getAndClear(&o.Endless),
 	}
+	o.WantsOutcome = false // the node tells it from the lack of an attachment
 	if scope, ok := protoScopes[o.Scope]; ok {
 		m.Scope = scope
 		o.Scope = 0

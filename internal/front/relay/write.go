@@ -44,10 +44,8 @@ func (f *Front) Write(
 	results = make([]service.Result, len(requests))
 	var items []*pb.RevokeRequest
 	var positions []int
-	wantsOutcome := false // goes into a header of the batch
-	for i, r := range requests {
-		wantsOutcome = getAndClear(&r.WantsOutcome) || wantsOutcome
-		item, err := encodeWrite(r)
+	for i := range requests {
+		item, err := encodeWrite(requests[i])
 		results[i].Err = err
 		if err == nil {
 			items = append(items, item)
@@ -59,7 +57,7 @@ func (f *Front) Write(
 	// these with commas, so that a later check can wait for all batches.
 	for len(items) > 0 {
 		n := f.countFitting(items)
-		answer, err := f.sendBatch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter, wantsOutcome)
+		answer, err := f.sendBatch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
 		if err != nil {
 			return results, receipt, asRefusal(err)
 		}
@@ -100,14 +98,10 @@ func (f *Front) countFitting(items []*pb.RevokeRequest) int {
 // limit refuses them and waitForRateLimit is true, they are sent again through RevokeStream, which slows down instead
 // of refusing. A stream reports only failed items, so the results of the others are then nil.
 func (f *Front) sendBatch(
-	ctx context.Context, items []*pb.RevokeRequest, waitForRateLimit, wantsOutcome bool,
+	ctx context.Context, items []*pb.RevokeRequest, waitForRateLimit bool,
 ) (*pb.RevokeBatchResponse, error) {
 	o := f.forward(ctx, asWrite, func(ctx context.Context, n nodepool.Node, alive func()) (any, error) {
-		req := connect.NewRequest(&pb.RevokeBatchRequest{Items: items})
-		if wantsOutcome {
-			req.Header().Set(wire.HeaderOutcome, "1")
-		}
-		res, err := nodeClient(n).RevokeBatch(ctx, req)
+		res, err := nodeClient(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
 		switch {
 		case waitForRateLimit && isRateLimited(res, err):
 			return sendAsStream(ctx, n, items, alive)

@@ -204,16 +204,15 @@ func (f *Front) revokeBatch(
 	if countErr == nil {
 		requests = revokeRequests(m.GetItems())
 	}
-	if r.Header[wire.HeaderOutcome] != nil {
-		for i := range requests {
-			requests[i].WantsOutcome = requests[i].Attachment == nil
-		}
+	// A client may turn concurrent calls into a batch, and that must not hide a failure. A Redis value stands for SET.
+	for i := range requests {
+		requests[i].WantsOutcome = requests[i].Attachment == nil
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err = cmp.Or(r.Err, err, countErr)
 	options.FirstItem = 1
 
-	results, receipt, err := f.writer.WriteBatch(ctx, r.Call, requests, options)
+	results, receipt, err := f.writer.Write(ctx, r.Call, requests, options)
 	if err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}

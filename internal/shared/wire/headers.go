@@ -9,9 +9,5 @@ const HeaderVerifiedIfKeyless = "Revokd-Verified-If-Keyless"
 // nothing about the applications.
 const HeaderCommand = "Revokd-Command"
 
-// HeaderOutcome is in a RevokeBatch in which a sidecar forwards REVOKD.REVOKE. An item then fails where Revoke would,
-// unless it is the SET of a key.
-const HeaderOutcome = "Revokd-Outcome"
-
 // HeaderPasted is in the console's requests. Without a key it marks tokens as verified that a person has merely pasted.
 const HeaderPasted = "Revokd-Pasted"

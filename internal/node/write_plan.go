@@ -118,6 +118,11 @@ func (n *Node) reach(r revocation.Request) *revocation.Request {
 	return &r
 }
 
+// Reach returns the matches of a write for user, who is the user of the token c.
+func (n *Node) Reach(user revocation.Match, c *revocation.Claims) []revocation.Match {
+	return append(n.reach(revocation.Request{Match: user, Token: c}).Also, user)
+}
+
 // canDateCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
 func (n *Node) canDateCutoffs(r clock.Reading) bool {
 	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())

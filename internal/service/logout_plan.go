@@ -165,7 +165,7 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	tokens := []*requestToken{t}
 	if refresh := p.verifyRefreshToken(ctx, logout); refresh != nil {
 		refreshUser, err := userOf(p.policy, refresh.Claims, logout.UserClaim)
-		if err == nil && sameMatch(refreshUser, user) {
+		if err == nil && overlap(p.writer.node.Reach(user, c), p.writer.node.Reach(refreshUser, refresh.Claims)) {
 			tokens = append(tokens, refresh)
 		} else {
 			p.handleForeignRefresh(c, refresh, logout.Scope)
@@ -269,6 +269,13 @@ func extendToExpiryOf(r *revocation.Request, c *revocation.Claims) {
 	if r.Token == nil || expiry(c) > expiry(r.Token) {
 		r.Token = c
 	}
+}
+
+// overlap reports whether two lists have a match in common.
+func overlap(a, b []revocation.Match) bool {
+	return slices.ContainsFunc(a, func(x revocation.Match) bool {
+		return slices.ContainsFunc(b, func(y revocation.Match) bool { return sameMatch(x, y) })
+	})
 }
 
 // sameMatch reports whether two matches have the same claims with equivalent values ([admission.Alike]).

@@ -33,6 +33,8 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 		text = "the tokens that this node has seen name a user only by email, and this id is no e-mail address"
 	case role == userRole && formats != 0 && formats&formatText == 0:
 		text = "in all tokens that this node has seen the user is " + formats.String() + ", and this id is not"
+	case role == userRole && formats != 0 && entries[0].Users.Sole != 0:
+		text = "in all tokens that this node has seen the user has one and the same id, which is not this one"
 	case name == knownClaims[rolePlaces[role]]:
 		text += " or in a claim that stands in for it"
 	}
@@ -58,16 +60,25 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 // no such claim.
 func lackingRole(entries []*issuerStats, p *Policy, m Match) (role int, name string) {
 	for _, c := range m.claims {
-		otherFormat := func(t *issuerStats) bool { return t.usersHaveOtherFormat(c) }
+		nobodys := func(t *issuerStats) bool {
+			return t.usersHaveOtherFormat(c) || t.usersShareOtherID(c) && !p.statesUserClaim(m)
+		}
 		switch role := p.roleOfClaim(m, c.name); {
 		case len(entries) == 0:
 		case role >= 0 && !anyTokenMayMatch(entries, c):
 			return role, c.name
-		case p.namesUser(m, c.name) && every(entries, otherFormat):
+		case p.namesUser(m, c.name) && every(entries, nobodys):
 			return userRole, c.name
 		}
 	}
 	return -1, ""
+}
+
+// statesUserClaim reports whether an issuer that m covers has a configured user claim.
+func (p *Policy) statesUserClaim(m Match) bool {
+	iss, named := m.Get("iss")
+	return p.settings(iss.s).UserClaim != "" ||
+		!named && slices.ContainsFunc(p.IssuerNames(), func(n string) bool { return p.settings(n).UserClaim != "" })
 }
 
 // every reports whether f holds for all entries.

@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"maps"
 	"slices"
 	"strings"
 )
@@ -16,11 +17,13 @@ type userStats struct {
 // minPeople is how many names the only user id must have had to count as a constant. One person may have had two.
 const minPeople = 3
 
-// recordUser records that c is a token of the user with this id. The caller holds s.mu.
+// recordUser records that c is a token of the user with this id. A user can rename an account, and a row id may be
+// that of the token, so these claims count only beside an id that consists of words. The caller holds s.mu.
 func (s *TokenStats) recordUser(t *issuerStats, c *Claims, user string) {
 	s.addUsers(&t.Users, &userStats{Sole: idTagOf(user)})
 	for _, o := range c.others {
-		if t.Users.Many == 0 && o.value.isID() {
+		if t.Users.Many == 0 && o.value.isID() && (placeholderPattern.MatchString(user) ||
+			!profileClaimPattern.MatchString(o.name) && !isRowIDClaim(o.name)) {
 			s.addPerson(&t.Users, o.name, idTagOf(textOf(o.value)))
 		}
 	}
@@ -61,22 +64,28 @@ func (u *userStats) speakFor(user string) bool {
 }
 
 // SharedID returns the claim that tells users apart, if m names a user by an id that all of them have. Otherwise it
-// returns "". A user can rename an account, and a row id may be that of the token, so these claims count only beside an
-// id that consists of words.
+// returns "".
 func (s *TokenStats) SharedID(p *Policy, m Match) (claim string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for issuer, t := range s.entriesFor(p, m) {
-		id := userIn(m, p.settings(issuer))
 		for name, people := range t.Users.People {
 			if len(people) == minPeople && p.settings(issuer).UserClaim == "" && p.isForAllOfSub(m) &&
-				idTagOf(id) == t.Users.Sole && (claim == "" || compareByIDLikelihood(name, claim) < 0) &&
-				(!profileClaimPattern.MatchString(name) && !isRowIDClaim(name) || placeholderPattern.MatchString(id)) {
+				idTagOf(userIn(m, p.settings(issuer))) == t.Users.Sole &&
+				(claim == "" || compareByIDLikelihood(name, claim) < 0) {
 				claim = name
 			}
 		}
 	}
 	return claim
+}
+
+// usersShareOtherID reports whether all users have had one id, and c has another in sub, such as the user's name.
+func (t *issuerStats) usersShareOtherID(c claim) bool {
+	return c.name == "sub" && idTagOf(textOf(c.value)) != t.Users.Sole &&
+		slices.ContainsFunc(slices.Collect(maps.Values(t.Users.People)), func(people []idTag) bool {
+			return len(people) == minPeople
+		})
 }
 
 // userIn returns the id of the user that m names, or "".

@@ -201,9 +201,13 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 			raw := a.sign(-60, strings.ReplaceAll(c.seen[0], "$", "1"))
 			id := strings.Split(c.seen[0], `"`)[3]
 
-			want, verdict := "ok", "REVOKED"
+			want, wantOfOtherID, verdict := "ok", "ok", "REVOKED"
 			if c.refused {
-				want, verdict = "not_allowed", "ACTIVE"
+				want, wantOfOtherID, verdict = "not_allowed", "void", "ACTIVE"
+			}
+			byName := a.wantOutcome(wantOfOtherID, "Logout", logoutOfUser("u1"))
+			if c.refused && !strings.Contains(byName.Text, "set user_claim") {
+				t.Errorf("Logout by name = %+v, want the cure user_claim", byName)
 			}
 			r := a.wantOutcome(want, "Logout", `{"token":"`+raw+`","scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
 			if c.refused && !strings.Contains(r.Text, "--user-claim user") {

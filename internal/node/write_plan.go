@@ -22,7 +22,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		wall = reading.Guarded
 	}
 
-	cutsOffNow := r.IssuedBefore == 0
+	cutsOffNow, named := r.IssuedBefore == 0, len(r.Also)
 	plan, err := n.fittedPlan(&r, by, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
@@ -35,8 +35,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
 
 	// Compare the request with the tokens seen so far. A session id that was taken from a token certainly exists, even
-	// if only refresh tokens have had it yet, so it gets no warning that it matches nothing.
-	sessionFromToken := r.Token != nil && n.Policy().OneSession(r.Match)
+	// if only refresh tokens have had it yet, and so do the claims that [Node.reach] has added.
+	exists := r.Token != nil && n.Policy().OneSession(r.Match) || len(r.Also) > named
 	note, likelyUnmatched := n.tokenStats.all.Unmatched(n.Policy(), r.Match)
 
 	// That no token has been seen is only worth a note for an import, which is a stream of ids without tokens.
@@ -46,7 +46,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	}
 
 	// Warn if the request is likely to match no token, or else if some kind of token would survive it.
-	if likelyUnmatched && !sessionFromToken {
+	if likelyUnmatched && !exists {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes,

@@ -151,7 +151,9 @@ func TestBlockReachesWhatALogoutReaches(t *testing.T) {
 	a.use(3, `"userID":$,"email":"u$@shop.test"`)
 	login := a.sign(-60, `"userID":2,"email":"u2@shop.test"`)
 
-	a.wantOutcome("ok", "Block", ann)
+	if notes := noteKinds(a.wantOutcome("ok", "Block", ann)); notes != "" {
+		t.Errorf("Block has the notes %q, want none", notes)
+	}
 	a.wantVerdict("REVOKED", "the blocked user", login)
 	a.wantVerdict("ACTIVE", "another user", a.sign(-60, `"userID":3,"email":"u3@shop.test"`))
 	a.wantOutcome("ok", "Unblock", ann)

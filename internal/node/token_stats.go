@@ -75,6 +75,16 @@ func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenSta
 	return by != nil && slices.ContainsFunc(s.reporters, own)
 }
 
+// confirmed returns the finding of all statistics if reliable ones have one too, and otherwise the zero value. So what
+// a limited credential shows can prevent the failure of somebody else's write, but not cause it.
+func confirmed[T comparable](s *tokenStats, by *Writer, find func(*revocation.TokenStats) T) (none T) {
+	found := func(t *revocation.TokenStats) bool { return find(t) != none }
+	if all := find(s.all); all != none && s.reliablyShows(by, found) {
+		return all
+	}
+	return none
+}
+
 // Saw adds the claims of a token to the node's token statistics, as sampled checks do. limited is as for [Node.Learn],
 // and empty if the node has verified the signature.
 func (n *Node) Saw(c *revocation.Claims, use revocation.Use, limited string) {

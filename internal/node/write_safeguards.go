@@ -18,14 +18,13 @@ func (n *Node) refuseHarm(r *revocation.Request, main revocation.Revocation, by 
 	}
 
 	policy := n.Policy()
-	shared := func(s *revocation.TokenStats) bool { return s.SharedID(policy, main.Match) != "" }
+	shared := func(s *revocation.TokenStats) string { return s.SharedID(policy, main.Match) }
 	locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, now).Sure }
-	switch claim := n.tokenStats.all.SharedID(policy, main.Match); {
-	case claim != "" && n.tokenStats.reliablyShows(by, shared):
+	switch claim := confirmed(&n.tokenStats, by, shared); {
+	case claim != "":
 		return &revocation.FieldError{Field: "sub", Kind: "not_allowed", Limit: "all users' tokens have this id, so " +
 			"nothing was written: start the nodes with --user-claim " + claim + " (user_claim in an issuers file)"}
-	case r.IssuedBefore == 0 && r.Token == nil && locksOut(n.tokenStats.all) &&
-		n.tokenStats.reliablyShows(by, locksOut):
+	case r.IssuedBefore == 0 && r.Token == nil && confirmed(&n.tokenStats, by, locksOut):
 		return ErrLockout
 	}
 	return nil
@@ -38,26 +37,14 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		return nil
 	}
 
-	// A note that the request matches no token fails a write, so it needs reliable evidence.
-	policy := n.Policy()
-	place := revocation.Place{Match: r.Match, Also: r.Also}
-	lacksClaim := func(s *revocation.TokenStats) bool {
-		_, ok := s.Lacking(policy, place)
-		return ok
-	}
-	if note, ok := n.tokenStats.all.Lacking(policy, place); ok && n.tokenStats.reliablyShows(by, lacksClaim) {
-		notes = append(notes, note)
-	}
-
-	// An id that has been through a floating-point number may have lost digits. Void means that the note says "matches
-	// no token", which needs reliable evidence as above.
-	misprinted := func(s *revocation.TokenStats) bool {
-		note, _ := s.Misprinted(policy, r.Match)
-		return note.Void()
-	}
-	note, ok := n.tokenStats.all.Misprinted(policy, r.Match)
-	if ok && (!note.Void() || n.tokenStats.reliablyShows(by, misprinted)) {
-		notes = append(notes, note)
+	policy, place := n.Policy(), revocation.Place{Match: r.Match, Also: r.Also}
+	for _, find := range [...]func(*revocation.TokenStats) revocation.Note{
+		func(s *revocation.TokenStats) revocation.Note { return s.Lacking(policy, place) },
+		func(s *revocation.TokenStats) revocation.Note { return s.Misprinted(policy, r.Match) },
+	} {
+		if note := confirmed(&n.tokenStats, by, find); note.Void() {
+			notes = append(notes, note)
+		}
 	}
 	return notes
 }

@@ -299,7 +299,7 @@ func TestTokenStatsFindNoUserInIdentityWithoutOrigIAT(t *testing.T) {
 	} {
 		table, stats := newTable(t, oneDomainPolicy), NewTokenStats()
 		stats.Add(table.Policy(), datedClaims(t, claims), 0, t0)
-		if _, lacks := stats.Lacking(table.Policy(), Place{Match: match(t, "sub=bob")}); lacks != want {
+		if lacks := stats.Lacking(table.Policy(), Place{Match: match(t, "sub=bob")}).Void(); lacks != want {
 			t.Errorf("after seeing %s, TokenStats finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}

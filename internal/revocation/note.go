@@ -68,8 +68,6 @@ const (
 	NoteRepeatedSession = "repeated_session"
 	// NoteOtherIssuer: another issuer may have the same users, and the write does not reach their tokens there.
 	NoteOtherIssuer = "other_issuer"
-	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
-	NoteNumberRounded = "number_rounded"
 	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, such as sub and userId, and
 	// the match compares only one of them.
 	NoteSeveralClaims = "several_claims"

@@ -91,18 +91,12 @@ func (p *Policy) extendRetentionForToken(plan *Plan, r *Request, now clocks) boo
 // hasUndatedTokensOutliving reports whether s has seen tokens without iat that m may match, that live longer than their
 // issuer's settings allow, and that may still be valid at until. Times are Unix milliseconds.
 func (s *TokenStats) hasUndatedTokensOutliving(p *Policy, m Match, until, now int64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	for issuer, stats := range s.entriesFor(p, m) {
-		limit := p.settings(issuer).MaxTokenLifetime
+	return s.anyEntry(p, m, func(stats *issuerStats, settings *Settings) bool {
+		limit := settings.MaxTokenLifetime
 		exceedsLimit := limit != Unlimited && stats.Undated.Milliseconds() > limit.Milliseconds()+issuedAtLeeway
 		// The statistics record no lifetime above statsLifetimeCap, so a token at that cap may really outlive any
 		// record.
-		if exceedsLimit &&
-			(stats.UndatedUntil > until || stats.Undated >= p.statsLifetimeCap() && stats.UndatedUntil > now) {
-			return true
-		}
-	}
-	return false
+		return exceedsLimit &&
+			(stats.UndatedUntil > until || stats.Undated >= p.statsLifetimeCap() && stats.UndatedUntil > now)
+	})
 }

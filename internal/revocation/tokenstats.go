@@ -186,19 +186,21 @@ func (s *TokenStats) addFormat(t *issuerStats, name string, f idFormat) {
 	s.changedIf(true)
 }
 
-// addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. t.otherNames
-// is not saved, so only a new name in t.Names marks s as changed. The caller holds s.mu.
+// addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. The caller
+// holds s.mu.
 func (s *TokenStats) addName(t *issuerStats, name string) {
-	_, rank := fallbackFor(name)
-	known := rank != 0 || knownIndex(name) >= 0
 	list := &t.otherNames
-	if known {
+	if _, rank := fallbackFor(name); rank != 0 || knownIndex(name) >= 0 {
 		list = &t.Names
 	}
+	s.insertSorted(list, name)
+}
+
+// insertSorted adds a name to a sorted list, unless it is there already or the list is full. The caller holds s.mu.
+func (s *TokenStats) insertSorted(list *[]string, name string) {
 	if i, found := slices.BinarySearch(*list, name); !found && len(*list) < maxStatsNames {
 		*list = slices.Insert(*list, i, strings.Clone(name))
-		s.needsSave = s.needsSave || known
-		s.version++
+		s.changedIf(true)
 	}
 }
 

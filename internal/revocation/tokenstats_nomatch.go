@@ -4,20 +4,20 @@ import "slices"
 
 // Lacking returns a "matches no token" note if the matches in place name a user, session, client or tenant by a claim
 // that all tokens seen so far have lacked. It also does so for a user id that cannot occur in the tokens, such as a
-// number where all users are e-mail addresses. It returns no note until a token of the issuers concerned has been seen.
-func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
+// number where all users are e-mail addresses. It returns the zero note until a token of the issuers concerned has been seen.
+func (s *TokenStats) Lacking(p *Policy, place Place) Note {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	entries := s.appendEntries(make([]*issuerStats, 0, maxStatsIssuers), p, place.Match)
 	role, name := lackingRole(entries, p, place.Match)
 	if role < 0 {
-		return Note{}, false
+		return Note{}
 	}
 
 	for _, m := range place.Also { // no note if one of the alternative matches can match a token
 		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyTokenMayMatch(entries, c) }) {
-			return Note{}, false
+			return Note{}
 		}
 	}
 
@@ -52,7 +52,7 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 	} else {
 		text += "set " + word + "_claim in the issuers file (--issuers)"
 	}
-	return Note{NoteVoidClaim, text + ", and repeat the call. A member of an object is named as in " + member}, true
+	return Note{NoteVoidClaim, text + ", and repeat the call. A member of an object is named as in " + member}
 }
 
 // lackingRole looks for a claim of m that names a user, session, client or tenant, and that can match none of the
@@ -162,8 +162,7 @@ func (p *Policy) roleOfClaim(m Match, name string) int {
 // Misprinted returns a note if an id in m has been converted to a floating-point number and may have lost digits,
 // unless tokens have had such ids too. It also returns a note in the opposite case: the user ids in tokens are such
 // numbers, and the id in m is not.
-func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
-	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
+func (s *TokenStats) Misprinted(p *Policy, m Match) Note {
 	for _, c := range m.claims {
 		// The tokens have rounded ids, and the request may have the exact one.
 		rounded := func(t *issuerStats, s *Settings) bool { return t.Rounded && c.name == s.roleClaims()[userRole] }
@@ -175,25 +174,19 @@ func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 				return Note{NoteVoidNumber, "in tokens that this node has seen the user is a floating-point " +
 					"number that may have lost digits, and the value of " + c.name + " is no such number, " +
 					"so this matches none of them. Log out by the token, or pass the number " +
-					"as the token has it. Issue ids as strings or integers"}, true
+					"as the token has it. Issue ids as strings or integers"}
 			}
 		}
 
 		// The request may have a rounded id, and the tokens the exact one.
-		lostDigits := isInexactFloat(c.value)
-		if !lostDigits && !looksRounded(c.value) ||
-			!p.namesUserClientOrTenant(c.name) && p.roleOfClaim(m, c.name) < 0 ||
-			s.anyEntry(p, m, hasInexactIDs) {
-			continue
-		}
-		if lostDigits {
+		if isInexactFloat(c.value) && (p.namesUserClientOrTenant(c.name) || p.roleOfClaim(m, c.name) >= 0) &&
+			!s.anyEntry(p, m, hasInexactIDs) {
 			return Note{NoteVoidNumber, "the value of " + c.name + " is a floating-point number that may have lost " +
-				"digits, so it matches no token with an integer there" + advice}, true
+				"digits, so it matches no token with an integer there. Pass the id with all its digits, as a string " +
+				"or an integer, or log out by the token"}
 		}
-		return Note{NoteNumberRounded, "the value of " + c.name + " looks like a long integer that was rounded to a " +
-			"floating-point number, so this may match nothing" + advice}, true
 	}
-	return Note{}, false
+	return Note{}
 }
 
 func hasUnroundedUsers(t *issuerStats, _ *Settings) bool { return t.Unrounded }

@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 )
@@ -65,10 +66,7 @@ func TestLogoutByIDNotesWhenItMatchesNoToken(t *testing.T) {
 
 		for id, want := range c.ids {
 			place, _ := p.Find(Who{User: String(id)})
-			note, ok := stats.Lacking(p, place)
-			if !ok {
-				note, _ = stats.Misprinted(p, place.Match)
-			}
+			note := cmp.Or(stats.Lacking(p, place), stats.Misprinted(p, place.Match))
 			if note.Kind != want || want != "" && !strings.Contains(note.Message, c.says) {
 				t.Errorf("tokens %s, id %s: Lacking or Misprinted = %v, want the kind %q with %q",
 					c.tokens, id, note, want, c.says)

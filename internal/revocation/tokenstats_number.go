@@ -13,20 +13,6 @@ func isInexactFloat(v Value) bool {
 	return v.kind == KindString && printed && !exact
 }
 
-// looksRounded reports whether v looks like a 64-bit id that has been through a float64 and was printed in full, as
-// JavaScript does: 1234567890123456800 for 1234567890123456789. About one real id in a hundred looks like that too.
-func looksRounded(v Value) bool {
-	text := v.s
-	if v.kind == KindInt && v.n >= 1e17 {
-		text = strconv.FormatInt(v.n, 10)
-	}
-	if len(text) < 18 || !strings.HasSuffix(text, "00") || !allDigits(text) {
-		return false
-	}
-	f, err := strconv.ParseFloat(text, 64)
-	return err == nil && strconv.FormatFloat(f, 'f', -1, 64) == text
-}
-
 // largeFloat returns the float64 that is nearest to an id. ok is false unless the id is a number with a magnitude of at
 // least 2^53, where several integers share one float64.
 func largeFloat(v Value) (f float64, ok bool) {

@@ -33,10 +33,10 @@ func claimsf(t *testing.T, format string, a ...any) *Claims {
 func allWarnings(s *TokenStats, p *Policy) string {
 	place, _ := p.Find(Who{User: String("7")})
 	m := place.Match
-	lacking, _ := s.Lacking(p, place)
+	lacking := s.Lacking(p, place)
 	unmatched, _ := s.Unmatched(p, m)
 	several, _ := s.Several(p, &Request{Match: m})
-	misprinted, _ := s.Misprinted(p, m)
+	misprinted := s.Misprinted(p, m)
 	return fmt.Sprint(lacking, misprinted, unmatched, several, s.cutoffOutlook(p, m, reportNow),
 		s.belowOutlook(p, m, "ver"))
 }
@@ -300,7 +300,7 @@ func TestLackingReportsOnlyASubWithoutAReadableID(t *testing.T) {
 		stats := NewTokenStats()
 		stats.Add(p, claimsf(t, `{"sub":%s}`, sub), 0, reportNow)
 		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because TokenStats keeps no values
-		if _, lacking := stats.Lacking(p, place); lacking == id.isID() {
+		if lacking := stats.Lacking(p, place).Void(); lacking == id.isID() {
 			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !id.isID())
 		}
 	}

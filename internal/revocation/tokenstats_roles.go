@@ -14,14 +14,6 @@ type roleStats struct {
 	Named  bool     // some token or actor had a usable id (not "" or an object without an id)
 }
 
-// insertSorted adds a name to a sorted list of a roleStats, unless it is there already. The caller holds s.mu.
-func (s *TokenStats) insertSorted(list *[]string, name string) {
-	if i, found := slices.BinarySearch(*list, name); !found {
-		*list = slices.Insert(*list, i, strings.Clone(name))
-		s.changedIf(true)
-	}
-}
-
 // recordUsableIDs records which of user, session, client and tenant c has a usable id for. The caller holds s.mu.
 func (s *TokenStats) recordUsableIDs(t *issuerStats, c *Claims, settings *Settings) {
 	for role, place := range rolePlaces {

@@ -90,7 +90,7 @@ func TestStatsOfTheLastReleaseOpen(t *testing.T) {
 	stats.Unmarshal(fmt.Appendf(nil, `{"":{"Names":["sub"],"Forms":{"sub":1},"Dated":true,"Actors":{"Names":["sub"]},`+
 		`"Users":{"Any":1,"Many":1,"Switched":0},"Lengths":[0,0,65536,0,0,0],"Roles":[{"Used":["sub"],"Named":true}],`+
 		`"Kinds":[{"IDs":{"sub":1},"User":"sub","Until":%d,"Shared":%[1]d}]}}`, t0+hour))
-	if note, ok := stats.Lacking(p, Place{Match: match(t, "sub=ann@shop.test")}); !ok {
+	if note := stats.Lacking(p, Place{Match: match(t, "sub=ann@shop.test")}); !note.Void() {
 		t.Errorf("Lacking of an address among numbers = %v, want a note", note)
 	}
 }

@@ -100,10 +100,10 @@ func (c *lateConn) flush() {
 // openLate opens a client that is late until its lease is withheld. It stays so for over 20 s.
 func openLate(t *testing.T, cfg Config) *Client {
 	t.Helper()
-	var own string
+	var own atomic.Pointer[string] // the only node that it may use, until its lease is withheld
 	late, dial := new(atomic.Int64), cfg.Dial
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if late.Load() > 0 && addr != own { // another node would know nothing of its delays
+		if only := own.Load(); only != nil && addr != *only { // another node would know nothing of its delays
 			return nil, net.ErrClosed
 		}
 		conn, err := dial(ctx, network, addr)
@@ -113,7 +113,8 @@ func openLate(t *testing.T, cfg Config) *Client {
 		return &lateConn{Conn: conn, late: late}, nil
 	}
 	c := OpenReady(t, cfg)
-	own = c.Status().Node
+	own.Store(new(c.Status().Node))
+	defer own.Store(nil)
 	late.Store(int64(1700 * time.Millisecond))
 	time.Sleep(20 * time.Second) // its debt grows
 	late.Store(0)

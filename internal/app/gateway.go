@@ -236,7 +236,7 @@ func (f *follower) replicaConditions(l *health.List) {
 	c := new(revocation.Claims) // probe with a token that was issued just now
 	c.SetIssuedAt(f.Now())
 	c.SetExpiresAt(f.Now() + 1000)
-	switch v := f.CheckAfter(context.Background(), c, service.Freshness{}, nil); v.Cause {
+	switch v := f.CheckAfter(context.Background(), c, service.Freshness{Synthetic: true}, nil); v.Cause {
 	case revocation.CauseNotReady:
 		l.Add(health.NotReady.New("no node has answered yet, or the revocations are being copied"))
 	case revocation.CauseStale:

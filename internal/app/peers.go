@@ -240,12 +240,15 @@ func (a *agent) fetchPolicy(ctx context.Context, name, addr string) (revocation.
 // summary.
 func (a *agent) exchangeReports(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
 	client, url := a.peerEndpoint(name, addr)
-	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Checks: ours.Checks, Mutual: true}
+	m := &revokdv1.ReportRequest{
+		Seen: ours.Seen, Hearsay: ours.Hearsay, Limited: ours.Limited, Checks: ours.Checks, Mutual: true,
+	}
 	res, err := revokdv1connect.NewReplicationServiceClient(client, url).Report(ctx, connect.NewRequest(m))
 	if err != nil {
 		return node.Report{}, err
 	}
-	return node.Report{Seen: res.Msg.GetSeen(), Hearsay: res.Msg.GetHearsay(), Checks: res.Msg.GetChecks()}, nil
+	r := res.Msg
+	return node.Report{Seen: r.GetSeen(), Hearsay: r.GetHearsay(), Limited: r.GetLimited(), Checks: r.GetChecks()}, nil
 }
 
 var (

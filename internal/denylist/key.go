@@ -75,7 +75,8 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 // MayNameSession reports whether the id that [Keys.Find] has taken for a jti may be a session's instead, as in
 // session:revoked:7. The key cannot tell, so setting it revokes both. A layout of --redis-key settles the question.
 func (k *Keys) MayNameSession(key []byte, name *Name) bool {
-	if name.JWT || name.User || !scanWords(stripLibraryPrefix(name.Prefix)).has(wordSession) {
+	words := scanWords(stripLibraryPrefix(name.Prefix))
+	if name.JWT || name.User || !words.has(wordSession) || words.has(wordJWT) {
 		return false
 	}
 	_, _, l := k.matchLayout(stripLibraryPrefix(key))

@@ -15,6 +15,7 @@ const (
 	wordUnrelated                       // refines wordNotToken: the word is about neither a user nor a time
 	wordTime                            // refines wordNotToken: the value says when something happened
 	wordSession                         // refines wordUnrelated: the word is about a session
+	wordJWT                             // refines wordToken: the word is about no other thing
 )
 
 // classOfWord returns the class of a lower-case word, or 0 if the word is unknown.
@@ -23,7 +24,9 @@ func classOfWord(word []byte) wordClass {
 	case "blacklist", "bl", "revoked", "denylist", "blocklist", "logout", "blacklisted", "blocklisted", "denylisted", "blacklists", "deny", "denied", "revoke", "revocation", "revocations",
 		"logouts", "loggedout", "signout", "signedout", "invalid", "invalidated":
 		return wordRevoked
-	case "token", "tokens", "jwt", "jwts", "jti", "jtis", "jid", "id", "ids", "access", "auth", "list", "set":
+	case "token", "tokens", "jwt", "jwts", "jti", "jtis", "jid":
+		return wordToken | wordJWT
+	case "id", "ids", "access", "auth", "list", "set":
 		return wordToken
 	case "refresh":
 		return wordToken | wordActive // without a word such as "revoked", it usually marks a list of valid tokens

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ const (
 	// maxReporters is how many limited credentials, those that may not revoke every user, get token statistics of their
 	// own. When there are more, the one that has not reported for the longest time is evicted.
 	maxReporters          = 64
+	maxLimitedBytes       = 128 << 10   // of their statistics in one report
 	reportExchangeTimeout = time.Second // for one exchange of reports with another node
 )
 
@@ -63,23 +65,30 @@ func (s *tokenStats) reportedBy(name string) *revocation.TokenStats {
 	return r.stats
 }
 
-// reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
-// s.trusted, or the own reports of the writer by. by may be nil.
-func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenStats) bool) bool {
-	if finding(s.trusted) {
-		return true
+// reliable returns the statistics that no other limited credential can have forged: s.trusted, and what the writer by
+// has shown itself. by may be nil.
+func (s *tokenStats) reliable(by *Writer) []*revocation.TokenStats {
+	list := []*revocation.TokenStats{s.trusted}
+	for _, r := range s.limited() {
+		if by != nil && r.name == by.ID {
+			list = append(list, r.stats)
+		}
 	}
+	return list
+}
+
+// limited returns a copy of s.reporters.
+func (s *tokenStats) limited() []reporter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := func(r reporter) bool { return r.name == by.ID && finding(r.stats) }
-	return by != nil && slices.ContainsFunc(s.reporters, own)
+	return slices.Clone(s.reporters)
 }
 
 // confirmed returns the finding of all statistics if reliable ones have one too, and otherwise the zero value. So what
 // a limited credential shows can prevent the failure of somebody else's write, but not cause it.
 func confirmed[T comparable](s *tokenStats, by *Writer, find func(*revocation.TokenStats) T) (none T) {
 	found := func(t *revocation.TokenStats) bool { return find(t) != none }
-	if all := find(s.all); all != none && s.reliablyShows(by, found) {
+	if all := find(s.all); all != none && slices.ContainsFunc(s.reliable(by), found) {
 		return all
 	}
 	return none
@@ -119,20 +128,18 @@ func (n *Node) Witness(w revocation.Intent, by *Writer) (why string) {
 		return ""
 	}
 	w.Request = n.reach(*w.Request)
-	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
-		why = n.table.Witness(s, w, n.Now())
-		return why != ""
-	})
+	for _, s := range n.tokenStats.reliable(by) {
+		why = cmp.Or(why, n.table.Witness(s, w, n.Now()))
+	}
 	return why
 }
 
 // Lead returns how many milliseconds ahead the node puts the cutoff of r, because it has seen tokens that were dated
 // ahead, or 0. by may be nil.
 func (n *Node) Lead(r *revocation.Request, by *Writer) (lead int64) {
-	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
+	for _, s := range n.tokenStats.reliable(by) {
 		lead = max(lead, s.Lead(n.Policy(), r, n.statsClock()))
-		return false // ask the writer's own reports too
-	})
+	}
 	return lead
 }
 
@@ -141,6 +148,8 @@ type Report struct {
 	Seen []byte // the encoded statistics that the sender trusts
 	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
 	Hearsay []byte
+	// Limited has, from a node, what each of these credentials has shown, because its next write may go to any node.
+	Limited map[string][]byte
 	Checks  []byte // from a node: the ways in which applications check tokens; see check_ways.go
 }
 
@@ -148,7 +157,13 @@ type Report struct {
 func (n *Node) Report() Report {
 	now := n.statsClock()
 	checks, _ := n.checkWays.encode()
-	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now), checks}
+	limited, room := map[string][]byte{}, maxLimitedBytes
+	for _, r := range n.tokenStats.limited() {
+		if b := r.stats.ReportAt(now); len(b) <= room {
+			limited[r.name], room = b, room-len(b)
+		}
+	}
+	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now), limited, checks}
 }
 
 // Learn merges the report of another node or a client replica into the token statistics. limited is the [Writer.ID] of
@@ -160,8 +175,17 @@ func (n *Node) Learn(r Report, limited string) {
 	n.tokenStats.all.Merge(policy, r.Seen, now)
 	n.tokenStats.all.Merge(policy, r.Hearsay, now)
 	n.tokenStats.reportedBy(limited).Merge(policy, r.Seen, now)
-	if limited == "" {
-		n.checkWays.merge(r.Checks, silentWayTTL, n.Now())
+	if limited != "" {
+		return
+	}
+
+	n.checkWays.merge(r.Checks, silentWayTTL, n.Now())
+	for name, report := range r.Limited {
+		// Nodes that evicted for each other's reports would never agree.
+		if known := n.tokenStats.limited(); len(known) < maxReporters ||
+			slices.ContainsFunc(known, func(r reporter) bool { return r.name == name }) {
+			n.tokenStats.reportedBy(name).Merge(policy, report, now)
+		}
 	}
 }
 
@@ -177,6 +201,9 @@ func (m *membership) exchangeReportsLoop(ctx context.Context) error {
 	var lastReport map[string]state
 	return m.n.every(ctx, tickInterval, func() {
 		trusted, all := m.n.tokenStats.trusted.Version(), m.n.tokenStats.all.Version()
+		for _, r := range m.n.tokenStats.limited() {
+			all += r.stats.Version()
+		}
 		ways, _ := m.n.checkWays.state()
 		if all == 0 && ways == 0 { // the node knows of no token and no check yet
 			return

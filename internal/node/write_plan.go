@@ -102,19 +102,17 @@ func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int6
 		}
 	}
 
-	n.table.ConfineToSub(n.tokenStats.trusted, &plan, filtered)
+	for _, stats := range n.tokenStats.reliable(by) {
+		n.table.ConfineToSub(stats, &plan, filtered)
+	}
 	return plan, nil
 }
 
-// reach returns r with all matches that it takes to reach its user. These are the same for every verb. Until the node
-// has trusted statistics, it goes by any, because a match too many does less harm than one too few.
+// reach returns r with all matches that it takes to reach its user. These are the same for every verb. They follow from
+// what anybody has shown, because a match too many does less harm than one too few.
 func (n *Node) reach(r revocation.Request) *revocation.Request {
-	stats := n.tokenStats.trusted
-	if !stats.HasSeen(n.Policy(), r.Match) {
-		stats = n.tokenStats.all
-	}
-	isBlocked := func(m revocation.Match) bool { return n.table.IsBlocked(m, n.Now()) }
-	r.Also = slices.Concat(r.Also, stats.SameUser(n.Policy(), &r, isBlocked))
+	blockedWith := func(m revocation.Match) bool { return n.table.BlockedTogether(r.Match, m, n.Now()) }
+	r.Also = slices.Concat(r.Also, n.tokenStats.all.SameUser(n.Policy(), &r, blockedWith))
 	return &r
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/revokd/revokd/internal/revocation"
 )
@@ -21,7 +22,7 @@ func (n *Node) refuseHarm(r *revocation.Request, main revocation.Revocation, by 
 	shared := func(s *revocation.TokenStats) string { return s.SharedID(policy, main.Match) }
 	locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, now).Sure }
 	switch claim := confirmed(&n.tokenStats, by, shared); {
-	case claim != "":
+	case claim != "" && !r.Exact:
 		return &revocation.FieldError{Field: "sub", Kind: "not_allowed", Limit: "all users' tokens have this id, so " +
 			"nothing was written: start the nodes with --user-claim " + claim + " (user_claim in an issuers file)"}
 	case r.IssuedBefore == 0 && r.Token == nil && confirmed(&n.tokenStats, by, locksOut):
@@ -68,7 +69,7 @@ func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Write
 		plan.Notes = append(plan.Notes, nextLogin.Note)
 	}
 	doubtful := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, now).Doubtful }
-	if nextLogin.Doubtful && n.tokenStats.reliablyShows(by, doubtful) {
+	if nextLogin.Doubtful && slices.ContainsFunc(n.tokenStats.reliable(by), doubtful) {
 		plan.UsableAfter = 0
 	}
 

@@ -473,3 +473,17 @@ func TestCallWithTooManyRecordsIsCarriedOutInPart(t *testing.T) {
 		t.Errorf("result of the last request = %+v, want ErrInvalid", results[MaxBatch-1])
 	}
 }
+
+// What a limited credential has shown at one node counts at another, for its own writes and no others.
+func TestTokensOfALimitedCallerCountAtEveryNode(t *testing.T) {
+	n, peer := nodeWithStatedLifetime(t, 0), nodeWithStatedLifetime(t, 0)
+	n.Saw(parseClaimsf(t, `{"sub":"ann@shop.test","iat":%d}`, start.Unix()), 0, "shop")
+	peer.Learn(n.Report(), "")
+
+	for id, want := range map[string]bool{"shop": true, "blog": false} {
+		r := tryWrite(t, peer, revocation.Request{Match: match(t, "sub=7")}, WriteOptions{Writer: &Writer{ID: id}})
+		if got := slices.ContainsFunc(r.Notes(), revocation.Note.Void); got != want {
+			t.Errorf("Write by %s has the notes %v, want a void one: %v", id, r.Notes(), want)
+		}
+	}
+}

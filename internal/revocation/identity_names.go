@@ -3,6 +3,7 @@ package revocation
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // This file guesses from the name of a claim what the claim holds.
@@ -67,3 +68,18 @@ var (
 	// serviceIDPattern matches values, not names: ids that look like a service's, such as svc-billing.
 	serviceIDPattern = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
 )
+
+// compareByIDLikelihood orders claim names so that those which are most likely to hold an id come first: the fallback
+// claims in their order of preference, and then email and all others by name.
+func compareByIDLikelihood(a, b string) int {
+	order := func(name string) int {
+		if _, rank := fallbackFor(name); rank != 0 && name != "email" {
+			return int(rank)
+		}
+		return 1 << 8
+	}
+	if d := order(a) - order(b); d != 0 {
+		return d
+	}
+	return strings.Compare(a, b)
+}

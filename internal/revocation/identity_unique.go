@@ -229,6 +229,13 @@ func (p *Policy) exemptionMatches(c *Claims, strict bool) ([]Match, error) {
 	return []Match{token.Match, session}, nil
 }
 
+// isImpersonal reports whether id, the user id of c, evidently names no person: it is a word such as "login", or the
+// name of the token's issuer, audience or client.
+func (c *Claims) isImpersonal(id string) bool {
+	return constantSubjectPattern.MatchString(id) ||
+		slices.Contains([]string{c.Issuer(), c.known[placeAudience].s, c.known[placeClient].s}, id)
+}
+
 // BetterUserClaim returns the claim that names the user of c, if its user id seems to be a constant: other has the same
 // id and another value of that claim, or the id is a word such as "login". Otherwise it returns "". other may be c.
 func (p *Policy) BetterUserClaim(c, other *Claims) (claim string) {
@@ -246,7 +253,7 @@ func (p *Policy) BetterUserClaim(c, other *Claims) (claim string) {
 		}
 
 		// Beside a real user id, a claim named id may be that of the token.
-		differs := value != textOf(theirs) && (o.name != "id" || placeholderPattern.MatchString(user.Text))
+		differs := value != textOf(theirs) && (o.name != "id" || c.isImpersonal(user.Text))
 		if (differs || user.Claim == "sub" && constantSubjectPattern.MatchString(user.Text)) &&
 			(claim == "" || compareByIDLikelihood(o.name, claim) < 0) {
 			claim = o.name

@@ -166,7 +166,7 @@ func (t *Table) Plan(r Request, o PlanOptions) (Plan, error) {
 			NoteStillBlocked, "a block for all issuers is still in force: to lift it, unblock without an issuer",
 		})
 	} else if r.Action == Unblock &&
-		!slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return t.IsBlocked(r.Match, filtered) }) {
+		!slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return t.isBlocked(r.Match, filtered) }) {
 		notes = append(notes, Note{NoteNotBlocked, "there was no such block. Tokens that were revoked stay revoked"})
 	}
 	plan.Notes = append(notes, r.Notes...)

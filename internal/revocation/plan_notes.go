@@ -62,12 +62,23 @@ func (t *Table) isBlockedForAllIssuers(m Match, now int64) bool {
 	anyIssuer := Match{
 		claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool { return c.name == "iss" }),
 	}
-	return t.IsBlocked(anyIssuer, now)
+	return t.isBlocked(anyIssuer, now)
 }
 
-// IsBlocked reports whether a block of exactly this match is in force.
-func (t *Table) IsBlocked(m Match, now int64) bool {
+// isBlocked reports whether a block of exactly this match is in force.
+func (t *Table) isBlocked(m Match, now int64) bool { return t.blockTime(m, now) != 0 }
+
+// BlockedTogether reports whether one write has made the blocks of both matches that are in force.
+func (t *Table) BlockedTogether(a, b Match, now int64) bool {
+	return t.isBlocked(a, now) && t.blockTime(a, now) == t.blockTime(b, now)
+}
+
+// blockTime returns the timestamp of the block of exactly this match, or 0 if none is in force.
+func (t *Table) blockTime(m Match, now int64) int64 {
 	rev := Revocation{Match: m, Shape: Shape{Names: m.Names()}, Class: ClassBlock}
-	block, ok := t.Get(t.Record(rev).Fingerprint, now)
-	return ok && block.Class == ClassBlock && int64(block.ExpiresAt)*1000 >= now
+	block, _ := t.Get(t.Record(rev).Fingerprint, now)
+	if block.Class == ClassBlock && int64(block.ExpiresAt)*1000 >= now {
+		return block.Value
+	}
+	return 0
 }

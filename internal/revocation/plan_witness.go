@@ -49,16 +49,10 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 
 		cause := ""
 		for _, k := range entry.Kinds {
-			switch {
-			case k.Until < now, k.Shared < now && k.holder != user, k.Issuer.isOtherIssuer(w.Match):
-			// 0.10 does not report Newest, so its tokens count as just issued.
-			case w.CutAt != 0 && k.tooFarAhead() && (!k.mayBeLinks() || !entry.hasKindWithSub()) &&
-				cmp.Or(k.Newest, now+k.Lead-MaxRounding.Milliseconds()) >= w.CutAt:
-				cause = "tokens are dated over 5 s ahead of the node's clock, so the user's newest ones may stay " +
-					"valid: " + FastClockAdvice
-			case w.Token == nil && w.misses(p, &k) && t.namelessWitness(s, entry, &k, w, now):
-				cause = w.refreshAdvice(p, &k)
+			if k.Until < now || k.holder != user && (k.Shared < now || w.mayMeanOthers(entry, &k, now)) {
+				continue
 			}
+			cause = cmp.Or(t.kindWitness(s, entry, &k, w, now), cause)
 		}
 		why, excused = cause, excused || cause == ""
 	}
@@ -77,7 +71,7 @@ func (w Intent) misses(p *Policy, k *tokenKind) bool {
 	}
 	reaches := func(m Match) bool { return k.lackedClaim(p, m, w.Request) == "" }
 	return w.AllOfUser && k.Refresh && !reaches(w.Match) && !slices.ContainsFunc(w.Also, reaches) &&
-		!slices.ContainsFunc(w.Match.claims, narrows) && !k.Issuer.isOtherIssuer(w.Match)
+		!slices.ContainsFunc(w.Match.claims, narrows) && !k.Issuers.excludes(w.Request)
 }
 
 // refreshAdvice returns the cause and the cure if the write misses refresh tokens of kind k.
@@ -86,29 +80,52 @@ func (w Intent) refreshAdvice(p *Policy, k *tokenKind) string {
 		"to them. If you end them yourself, revoke the user, or block by a match"
 }
 
-// namelessWitness reports whether k is a kind of refresh token without a user that is still active, and is all that the
-// user may have. The caller holds s.mu.
-func (t *Table) namelessWitness(s *TokenStats, entry *issuerStats, k *tokenKind, w Intent, now int64) bool {
-	// k may be that of guests or of another application, if the write reaches refresh tokens or may mean other issuers.
-	iss, named := w.Match.Get("iss")
-	alternative := func(o tokenKind) bool {
-		return o.Until >= now && !o.Issuer.isOtherIssuer(w.Match) &&
-			(o.Refresh && !w.misses(t.Policy(), &o) || !named && o.Issuer != k.Issuer)
+// mayMeanOthers reports whether the write may be for a user of another issuer than those with tokens of kind k.
+func (w Intent) mayMeanOthers(entry *issuerStats, k *tokenKind, now int64) bool {
+	_, named := w.issuer()
+	ofOthers := func(o tokenKind) bool { return o.Until >= now && k.Issuers != 0 && o.Issuers&^k.Issuers != 0 }
+	return k.Issuers.excludes(w.Request) || !named && slices.ContainsFunc(entry.Kinds, ofOthers)
+}
+
+// kindWitness is [Table.Witness] for the tokens of kind k, which may be the user's. The caller holds s.mu.
+func (t *Table) kindWitness(s *TokenStats, entry *issuerStats, k *tokenKind, w Intent, now int64) (why string) {
+	p := t.Policy()
+	reached := func(o tokenKind) bool {
+		return o.Until >= now && o.Refresh && !o.Issuers.excludes(w.Request) && !w.misses(p, &o)
 	}
-	if k.Newest == 0 || k.Ahead || slices.ContainsFunc(entry.Kinds, alternative) {
-		return false
+
+	var counts func(*witnessToken) bool
+	switch {
+	// 0.10 does not report Newest, so its tokens count as just issued.
+	case w.CutAt != 0 && k.tooFarAhead() && (!k.mayBeLinks() || !entry.hasKindWithSub()) &&
+		cmp.Or(k.Newest, now+k.Lead-MaxRounding.Milliseconds()) >= w.CutAt:
+		counts = func(r *witnessToken) bool { return r.issued >= w.CutAt }
+		why = "tokens are dated over 5 s ahead of the node's clock, so the user's newest ones may stay valid: " +
+			FastClockAdvice
+	// Refresh tokens that name no user may be those of guests, if there are others.
+	case w.Token == nil && k.Newest != 0 && !k.Ahead && w.misses(p, k) && !slices.ContainsFunc(entry.Kinds, reached):
+		counts = func(r *witnessToken) bool { return r.kind.Newest != 0 && r.used+sharedTTL >= now }
+		why = w.refreshAdvice(p, k)
+	default:
+		return ""
 	}
 
 	// The tokens that this node has seen itself decide. Of others it can only tell if all tokens were revoked.
-	ofKind := func(r refreshToken) bool { return r.entry == entry && r.kind.isLike(k) }
-	if slices.ContainsFunc(s.recent.refresh, ofKind) {
-		return slices.ContainsFunc(s.recent.refresh, func(r refreshToken) bool {
-			return ofKind(r) && r.used+sharedTTL >= now && t.isActive(&r, now)
-		})
+	newest := Claims{iat: cmp.Or(k.Newest, w.CutAt), hasIAT: true}
+	newest.known[placeIssuer], _ = w.Match.Get("iss")
+	active := t.Check(&newest, now).Status != Revoked
+	for i := range s.recent.witnesses {
+		if r := &s.recent.witnesses[i]; r.entry == entry && r.kind.isLike(k) && counts(r) {
+			if t.isActive(r, now) {
+				return why
+			}
+			active = false
+		}
 	}
-	newest := Claims{iat: k.Newest, hasIAT: true}
-	newest.known[placeIssuer] = iss
-	return t.Check(&newest, now).Status != Revoked
+	if !active {
+		return ""
+	}
+	return why
 }
 
 // loginWitness is [Table.Witness] for the logout of c's session. The caller holds s.mu.
@@ -137,7 +154,7 @@ const RefreshAdvice = "pass it to the logout, or give all tokens of a login the 
 // Unix milliseconds.
 func (t *Table) Remember(s *TokenStats, c *Claims, use Use, now int64) {
 	var bases []Fingerprint
-	if use == AsRefresh || IsRefresh(c) {
+	if issued, _ := t.Policy().IssuedAt(c); use == AsRefresh || IsRefresh(c) || issued > now+MaxAhead.Milliseconds() {
 		bases = t.basesOf(c)
 	}
 	s.add(t.Policy(), c, use, now, func(entry *issuerStats, k tokenKind) {
@@ -169,7 +186,7 @@ func (t *Table) basesOf(c *Claims) (bases []Fingerprint) {
 }
 
 // isActive reports whether r is unexpired, and the table has no rule that revokes it, or may. It ignores exemptions.
-func (t *Table) isActive(r *refreshToken, now int64) bool {
+func (t *Table) isActive(r *witnessToken, now int64) bool {
 	return r.until >= now && !slices.ContainsFunc(t.snapshot.Load().steps, func(st step) bool {
 		return slices.ContainsFunc(r.bases, func(base Fingerprint) bool {
 			found, ok := t.Get(base.Xor(st.tweak), now)

@@ -26,6 +26,8 @@ type Request struct {
 	// Reported is set if the tokens' issuer itself sent the request. IssuedBefore then comes from the issuer's clock,
 	// and the request needs no confirmation.
 	Reported bool `json:"-"`
+	// Exact is set if the caller has named claims, and not a user. A block then reaches only tokens with these.
+	Exact bool `json:"-"`
 	// Stale is set if the table may lack acknowledged writes, such as an unblock. A block is then written even if the
 	// table has a longer one.
 	Stale bool `json:"-"`

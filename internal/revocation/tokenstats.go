@@ -254,11 +254,6 @@ func (s *TokenStats) anyEntry(p *Policy, m Match, f func(*issuerStats, *Settings
 	return false
 }
 
-// HasSeen reports whether s has seen a token of an issuer that m covers.
-func (s *TokenStats) HasSeen(p *Policy, m Match) bool {
-	return s.anyEntry(p, m, func(*issuerStats, *Settings) bool { return true })
-}
-
 // mayHaveClaim reports whether any token had the claim, or one that stands in for it, as user_id does for sub. If that
 // is unknown, because t.otherNames was lost in a restart or is full, it returns true.
 func (t *issuerStats) mayHaveClaim(name string) bool {

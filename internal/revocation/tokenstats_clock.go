@@ -23,33 +23,31 @@ func (s *Settings) newestIssue(now int64) int64 { return now + (s.Skew + MaxRoun
 
 // rounding says that an issuer's tokens were up to [MaxRounding] ahead of its skew. It is stored and sent as JSON.
 type rounding struct {
-	Lead   int64 // by how many milliseconds one such token was ahead
-	Until  int64 // when this is forgotten, in Unix milliseconds
-	Issuer idTag
+	Lead    int64 // by how many milliseconds such tokens were ahead, at most
+	Until   int64 // when this is forgotten, in Unix milliseconds
+	Issuers issuerSet
 }
 
 // addRounding records r, from a token or a report, if that is ahead of the skew. The caller holds s.mu.
 func (s *TokenStats) addRounding(t *issuerStats, r rounding, settings *Settings, now int64) {
 	if held := t.Rounding; r.Lead > settings.Skew.Milliseconds() && r.Until > now {
 		until := min(r.Until, now+roundingTTL) / sharedTTL * sharedTTL // whole days, so that s changes less often
-		t.Rounding = rounding{max(held.Lead, r.Lead), max(held.Until, until), held.Issuer.join(r.Issuer)}
-		s.changedIf(t.Rounding.Until != held.Until || t.Rounding.Issuer != held.Issuer)
+		// Rounding to the nearest second takes half as much as rounding up.
+		step, skew := MaxRounding.Milliseconds()/2, settings.Skew.Milliseconds()
+		lead := skew + min((r.Lead-skew+step-1)/step, 2)*step
+		t.Rounding = rounding{max(held.Lead, lead), max(held.Until, until), held.Issuers | r.Issuers}
+		s.changedIf(t.Rounding != held)
 	}
 }
 
 // Lead returns how many milliseconds after now the cutoff of r must be, to cover the newest tokens of an issuer that
 // rounds iat, or whose clock is up to [MaxAhead] fast. It returns 0 if the configured skew suffices.
 func (s *TokenStats) Lead(p *Policy, r *Request, now int64) (lead int64) {
-	own := r.Match
-	if r.Token != nil {
-		own = Match{claims: []claim{{"iss", String(r.Token.Issuer())}}}
-	}
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for issuer, t := range s.entriesFor(p, r.Match) {
-		if t.Rounding.Until > now && !t.Rounding.Issuer.isOtherIssuer(own) {
-			lead = max(lead, p.settings(issuer).newestIssue(0))
+	for _, t := range s.entriesFor(p, r.Match) {
+		if t.Rounding.Until > now && !t.Rounding.Issuers.excludes(r) {
+			lead = max(lead, t.Rounding.Lead)
 		}
 		for _, k := range t.Kinds {
 			// That delays every logout, so a single user's tokens do it only within the margin of k.Until, a minute.

@@ -84,3 +84,11 @@ func TestReportOfASlowReplicaShowsNoFastClock(t *testing.T) {
 		}
 	}
 }
+
+// Rounding to the nearest second moves a cutoff by only half a second, so that a token of a second later passes it.
+func TestRoundingToTheNearestSecond(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	if lead := statsAhead(t, p, t0+600, 1, "a").Lead(p, &Request{Match: match(t, "sub=7")}, t0); lead != 500 {
+		t.Errorf("Lead after a token that was 400 ms ahead = %d, want 500", lead)
+	}
+}

@@ -22,8 +22,8 @@ type kindEvidence struct {
 	// Lead is by how many milliseconds the tokens were dated ahead, at most.
 	Lead int64 `json:",omitempty"`
 	// Newest is their latest time of issue in Unix milliseconds, if they are dated ahead or name no user.
-	Newest int64 `json:",omitempty"`
-	Issuer idTag `json:",omitempty"`
+	Newest  int64     `json:",omitempty"`
+	Issuers issuerSet `json:",omitempty"`
 
 	holder uint64 // the hash of the user who showed the latest token; 0 if there was none in this process
 }
@@ -42,7 +42,7 @@ func (s *TokenStats) addEvidence(k *tokenKind, e kindEvidence, now int64) {
 	if e.holder != 0 && k.holder != 0 && e.holder != k.holder && k.Shared < now+ttl-ttl/8 {
 		e.Shared = now + ttl
 	}
-	k.Shared, k.Lead, k.Issuer = max(k.Shared, min(e.Shared, now+ttl)), max(k.Lead, e.Lead), k.Issuer.join(e.Issuer)
+	k.Shared, k.Lead, k.Issuers = max(k.Shared, min(e.Shared, now+ttl)), max(k.Lead, e.Lead), k.Issuers|e.Issuers
 	s.changedIf(k.kindEvidence != before)
 	if e.Newest/newestStep > k.Newest/newestStep {
 		s.version++ // but it is not worth a write to the disk

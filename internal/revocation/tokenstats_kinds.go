@@ -93,7 +93,7 @@ func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, n
 	issued, guest := settings.issuedAt(c), c.isGuest()
 	k = tokenKind{User: c.sourceClaim(placeUser), Refresh: refresh}
 	holder := c.idText(cmp.Or(c.known[placeUser], c.known[placeSession], c.known[placeJTI]))
-	k.Issuer, k.holder = idTagOf(c.Issuer()), hashID(cmp.Or(user, holder))
+	k.Issuers, k.holder = issuerSetOf(c.Issuer()), hashID(cmp.Or(user, holder))
 	switch {
 	case guest:
 	case user != "":
@@ -105,12 +105,12 @@ func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, n
 
 	ahead := tokenKind{User: k.User, Refresh: refresh, Ahead: true}
 	if issued <= settings.newestIssue(now) {
-		s.addRounding(t, rounding{max(issued, now) - now, now + roundingTTL, k.Issuer}, settings, now)
+		s.addRounding(t, rounding{max(issued, now) - now, now + roundingTTL, k.Issuers}, settings, now)
 		return k
 	}
 	// A token without iat that is far ahead may just have another lifetime.
 	if user != "" && !guest && (issued-now <= MaxAhead.Milliseconds() || settings.hasUsableIAT(c)) {
-		ahead.kindEvidence = kindEvidence{Lead: issued - now, Newest: issued, Issuer: k.Issuer, holder: k.holder}
+		ahead.kindEvidence = kindEvidence{Lead: issued - now, Newest: issued, Issuers: k.Issuers, holder: k.holder}
 	}
 	s.addKind(t, ahead, ids, now+fastClockTTL, fastClockTTL/8, now)
 	return k
@@ -134,7 +134,8 @@ func (s *TokenStats) addKind(
 ) (stored map[string]idFormat) {
 	i := slices.IndexFunc(t.Kinds, func(o tokenKind) bool {
 		return o.User == k.User && o.Refresh == k.Refresh && o.Ahead == k.Ahead &&
-			o.tooFarAhead() == k.tooFarAhead() && (o.Lead == 0) == (k.Lead == 0) && maps.Equal(o.IDs, ids)
+			o.tooFarAhead() == k.tooFarAhead() && (o.Lead == 0) == (k.Lead == 0) && (o.Newest == 0) == (k.Newest == 0) &&
+			maps.Equal(o.IDs, ids)
 	})
 
 	// A new kind goes to index 0: into a new element, or if the list is full, in place of the one that expires first.

@@ -4,7 +4,7 @@ import "slices"
 
 // Lacking returns a "matches no token" note if the matches in place name a user, session, client or tenant by a claim
 // that all tokens seen so far have lacked. It also does so for a user id that cannot occur in the tokens, such as a
-// number where all users are e-mail addresses. It returns the zero note until a token of the issuers concerned has been seen.
+// number where all users are e-mail addresses. It returns none until a token of the issuers concerned has been seen.
 func (s *TokenStats) Lacking(p *Policy, place Place) Note {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,6 +44,9 @@ func (s *TokenStats) Lacking(p *Policy, place Place) Note {
 	}
 
 	// Say how to fix it.
+	if formats != 0 {
+		text += "Pass the id that they have. "
+	}
 	text += "If a claim holds the " + word + ", "
 	member := "/" + knownClaims[rolePlaces[role]] + "/NAME"
 	if p.Together && (rolePlaces[role] == placeUser || rolePlaces[role] == placeSession) {

@@ -71,8 +71,9 @@ func (s *TokenStats) Several(p *Policy, r *Request) (Note, bool) {
 		word := roleWords[role]
 		text := "the " + word + " was matched by " + strings.Join(matched, " or ") + ", and not by " +
 			strings.Join(others, " or ") + ", which the tokens also have. To name the " + word + " by another claim, " +
-			"use a match, as in --match " + others[0] + "=VALUE"
+			"use a match, as in revoke --match " + others[0] + "=VALUE"
 		switch {
+		case role == userRole && p.statesUserClaim(m): // the operator has chosen
 		case !p.Together:
 			text += ", or set " + word + "_claim in the issuers file"
 		case rolePlaces[role] == placeUser || rolePlaces[role] == placeSession:
@@ -120,21 +121,6 @@ func (t *issuerStats) idMayBelongTo(names []string, id Value) bool {
 		fits := func(k tokenKind) bool { return k.hasIDClaim(name) && idFormatOf(id).canOccurIn(k.IDs[name]) }
 		return !profileClaimPattern.MatchString(name) || len(t.Kinds) == 0 || slices.ContainsFunc(t.Kinds, fits)
 	})
-}
-
-// compareByIDLikelihood orders claim names so that those which are most likely to hold an id come first: the fallback
-// claims in their order of preference, and then email and all others by name.
-func compareByIDLikelihood(a, b string) int {
-	order := func(name string) int {
-		if _, rank := fallbackFor(name); rank != 0 && name != "email" {
-			return int(rank)
-		}
-		return 1 << 8
-	}
-	if d := order(a) - order(b); d != 0 {
-		return d
-	}
-	return strings.Compare(a, b)
 }
 
 // recordUserRounding records whether the user id of a token or an actor is a rounded float. If sub is an object, an

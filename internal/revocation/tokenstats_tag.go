@@ -6,27 +6,34 @@ import "hash/maphash"
 // nobody. The zero tag stands for no id.
 type idTag uint16
 
-// severalIDs is the tag for ids that were not all the same.
-const severalIDs idTag = 1
-
 // idTagOf returns the tag of an id, which is the same in every process.
 func idTagOf(id string) idTag {
-	return max(idTag(newSip(Key{}).hash([]*Value{{kind: KindString, s: id}}).Lo), severalIDs+1)
+	return max(idTag(newSip(Key{}).hash([]*Value{{kind: KindString, s: id}}).Lo), 1)
 }
 
-// join returns the tag for the ids of both a and b.
-func (a idTag) join(b idTag) idTag {
-	if a != 0 && b != 0 && a != b {
-		return severalIDs
+// An issuerSet is a Bloom filter of issuers. It tells applications apart even if the policy treats all issuers as one.
+// The zero set stands for unknown issuers.
+type issuerSet uint64
+
+// issuerSetOf returns the set with only iss.
+func issuerSetOf(iss string) issuerSet {
+	tag := idTagOf(iss)
+	return 1<<(tag%32) | 1<<(32+tag/32%32)
+}
+
+// excludes reports whether r is evidently for the tokens of another issuer than those in s.
+func (s issuerSet) excludes(r *Request) bool {
+	iss, named := r.issuer()
+	return named && s != 0 && issuerSetOf(iss)&^s != 0
+}
+
+// issuer returns the issuer that r names, or that its token has.
+func (r *Request) issuer() (iss string, ok bool) {
+	if r.Token != nil {
+		return r.Token.Issuer(), true
 	}
-	return max(a, b)
-}
-
-// isOtherIssuer reports whether a is the tag of a single issuer, and m names another. That tells applications apart
-// even if the policy treats all issuers as one.
-func (a idTag) isOtherIssuer(m Match) bool {
-	iss, named := m.Get("iss")
-	return named && a > severalIDs && a != idTagOf(iss.s)
+	v, ok := r.Match.Get("iss")
+	return v.s, ok
 }
 
 // idHashSeed is the seed of [hashID].

@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -17,12 +18,12 @@ type userStats struct {
 // minPeople is how many names the only user id must have had to count as a constant. One person may have had two.
 const minPeople = 3
 
-// recordUser records that c is a token of the user with this id. A user can rename an account, and a row id may be
-// that of the token, so these claims count only beside an id that consists of words. The caller holds s.mu.
+// recordUser records that c is a token of the user with this id. One user can have many names, and a row id may be
+// that of the token, so these claims count only beside an id that is no person's. The caller holds s.mu.
 func (s *TokenStats) recordUser(t *issuerStats, c *Claims, user string) {
 	s.addUsers(&t.Users, &userStats{Sole: idTagOf(user)})
 	for _, o := range c.others {
-		if t.Users.Many == 0 && o.value.isID() && (placeholderPattern.MatchString(user) ||
+		if t.Users.Many == 0 && o.value.isID() && (c.isImpersonal(user) ||
 			!profileClaimPattern.MatchString(o.name) && !isRowIDClaim(o.name)) {
 			s.addPerson(&t.Users, o.name, idTagOf(textOf(o.value)))
 		}
@@ -31,10 +32,9 @@ func (s *TokenStats) recordUser(t *issuerStats, c *Claims, user string) {
 
 // addUsers adds o, from a token or a report, to u. The caller holds s.mu.
 func (s *TokenStats) addUsers(u, o *userStats) {
-	sole := u.Sole.join(o.Sole)
-	s.changedIf(u.Many == 0 && (o.Many != 0 || sole != u.Sole))
-	u.Sole = sole
-	if u.Many|o.Many != 0 || sole == severalIDs {
+	s.changedIf(u.Many == 0 && (o.Many != 0 || o.Sole != 0 && o.Sole != u.Sole))
+	u.Sole = cmp.Or(u.Sole, o.Sole)
+	if u.Many|o.Many != 0 || o.Sole != 0 && o.Sole != u.Sole {
 		*u = userStats{Many: allFormats}
 	}
 	for name, people := range o.People {
@@ -104,33 +104,28 @@ var outrankedIDClaims = slices.DeleteFunc(slices.Clone(fallbacks[placeUser].late
 
 // SameUser returns further matches that r needs to reach all tokens of a user whose id is in one of outrankedIDClaims.
 // A request by id gets them once the tokens have shown such a claim beside a profile claim. An unblock also gets those
-// for which isBlocked is true, unless the tokens have shown that claim beside another id.
-func (s *TokenStats) SameUser(p *Policy, r *Request, isBlocked func(Match) bool) (also []Match) {
+// that were blocked with its own match, whatever this node has seen.
+func (s *TokenStats) SameUser(p *Policy, r *Request, blockedWith func(Match) bool) (also []Match) {
 	iss, _ := r.Match.Get("iss")
 	if !p.isForAllOfSub(r.Match) || p.settings(iss.s).UserClaim != "" {
 		return nil
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	others := Match{
 		claims: slices.DeleteFunc(slices.Clone(r.Match.claims), func(c claim) bool { return c.name == "sub" }),
 	}
 	for _, name := range outrankedIDClaims {
 		id, _ := r.Match.Get("sub")
-		outranked, beside := false, false
-		for _, t := range s.entriesFor(p, r.Match) {
-			for _, k := range t.Kinds {
-				outranked = outranked || k.hasIDClaim(name) && profileClaimPattern.MatchString(k.User)
-				beside = beside || k.hasIDClaim(name) && k.User != name
-			}
-		}
+		hides := func(k tokenKind) bool { return k.hasIDClaim(name) && profileClaimPattern.MatchString(k.User) }
+		outranked := (!r.Exact || r.Action == Revoke) && s.anyEntry(p, r.Match, func(t *issuerStats, _ *Settings) bool {
+			return slices.ContainsFunc(t.Kinds, hides)
+		})
 		if c := r.Token; c != nil {
 			source := c.sourceClaim(placeUser)
 			id, outranked = c.Lookup(name), source == name || profileClaimPattern.MatchString(source)
 		}
 
-		if id.isID() && (outranked || r.Action == Unblock && !beside && isBlocked(others.withClaim(name, id))) {
+		if id.isID() && (outranked || r.Action == Unblock && blockedWith(others.withClaim(name, id))) {
 			also = append(also, others.withClaim(name, id))
 		}
 	}

@@ -142,7 +142,7 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 		issued, _ := p.writer.checker.replica.Wall()
 		if _, ok := c.IssuedAt(); ok {
 			at, _ := p.policy.IssuedAt(c)
-			issued = min(issued, at)
+			issued = min(issued+revocation.MaxRounding.Milliseconds(), at)
 		}
 		p.newTokenDiffersAt = max(p.newTokenDiffersAt, revocation.UsableAfter(issued+1))
 	}

@@ -51,6 +51,7 @@ func (w *Writer) resolveOne(
 	case req.Scope != ScopeDefault:
 		err = refusal.Bad("scope", "conflict", "", "only with a token: a match already says what it covers")
 	case req.Target == ByMatch:
+		resolved.Exact = req.Who == nil // a logout by the caller's user claim has both
 		err = w.resolveMatch(by, &resolved)
 	default:
 		err = w.resolveWho(by, *req.Who, &resolved)

@@ -73,7 +73,8 @@ func (w *Writer) successorsOf(t *requestToken) []revocation.Match {
 	table, now := w.node.Table(), w.node.Now()
 	payload := func() []byte { return payloadOf(t.raw) }
 	end, ok := table.EndSuccessors(t.Claims, payload, t.refresh && table.HasMarks(now), now)
-	if !ok || end.Cutoff { // with Cutoff, other logins have the same jti, and so the same session
+	// With Cutoff, other logins have the same jti, and so the same session. A thief may have spent the token.
+	if !ok || end.Cutoff || table.Spent(t.Claims, payload(), now) {
 		return nil
 	}
 	return []revocation.Match{end.Match}

@@ -136,6 +136,8 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 		return results, Receipt{}, err
 	}
 
+	w.node.SawCheck() // a rotation sees every write
+
 	// Hand out the results. A token that was spent before may be stolen, so its session is revoked.
 	var logouts []WriteRequest
 	var reused []*Rotation

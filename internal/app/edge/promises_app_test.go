@@ -64,7 +64,8 @@ func startApplication(t *testing.T, shape *tokenShape, keyless bool) *applicatio
 		}
 		c.Issuer = func(i *token.Issuer) {
 			*i = shape.settings
-			if i.NoKeys = keyless; !keyless {
+			i.NoKeys = keyless
+			if !keyless {
 				i.Name, i.Secret = apitest.AppIssuer, []byte(apitest.AppSecret)
 			}
 		}
@@ -106,7 +107,8 @@ func (a *application) logIn(user, device string) []heldToken {
 	if a.shape.rotates && device != nextLogin {
 		first := a.sign(a.shape.refresh, refreshLifetime, vars, "first")
 		r := a.Post("Rotate", fmt.Sprintf(`{"token":%q,"verified":%t}`, first, a.keyless))
-		if vars["gen"] = r.Field("next.gen"); r.Field("outcome") != "ROTATION_ROTATED" {
+		vars["gen"] = r.Field("next.gen")
+		if r.Field("outcome") != "ROTATION_ROTATED" {
 			a.Fatalf("Rotate = %+v, want rotated", r)
 		}
 	}

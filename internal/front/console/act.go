@@ -44,8 +44,6 @@ type previewPage struct {
 	Comment string
 	Once    string                 // random; tells this form from that of another preview
 	Confirm *revokdv1.Confirmation // set if the API asks for a second confirmation
-
-	also []revocation.Match // what a logout with the subject's token reaches besides its user id
 }
 
 // reasonOption is an option in the preview page's list of revocation reasons.
@@ -201,13 +199,11 @@ func (v *request) resolveTokenOwner(raw string, p *previewPage) (*revokdv1.Match
 	}
 
 	p.Whom = v.subjectOf(m).Whom()
-	p.also = v.otherIDsOf(claims, m)
 	match, who := v.matchOrWho(m)
 	return match, who, nil
 }
 
-// otherIDsOf returns the matches that a logout with this token has besides user, such as userID beside email. The API
-// has no block by a token, so the console adds them itself.
+// otherIDsOf returns the matches that a logout with this token has besides user, such as userID beside email.
 func (v *request) otherIDsOf(claims *revocation.Claims, user revocation.Match) []revocation.Match {
 	logout := &revocation.Request{Action: revocation.Revoke, Match: user, Token: claims}
 	return revocation.NewTokenStats().SameUser(v.cfg.Checker.Policy(), logout, nil)

@@ -54,8 +54,8 @@ func TestConsoleShowsStoredWriteThatFails(t *testing.T) {
 	}
 }
 
-// With tokens that have userID, and of which only some have email, a block reaches them all, and each way to lift it
-// leaves nothing behind.
+// With tokens that have userID, and of which only some have email, a block by id reaches them all. Each way to lift a
+// block leaves nothing behind.
 func TestConsoleBlocksAndLiftsBothIDs(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ blockBy, liftBy string }{
@@ -72,15 +72,12 @@ func TestConsoleBlocksAndLiftsBothIDs(t *testing.T) {
 			}
 
 			d.admin.Reads(d.admin.Perform(open(c.blockBy), "Block the user"), "Blocked")
-			if d.isActive(tokens[0]) || d.isActive(tokens[1]) {
-				t.Fatal("a token is active after the block, want both revoked")
+			if d.isActive(tokens[0]) || c.blockBy == "id" && d.isActive(tokens[1]) {
+				t.Fatal("a token is active after the block, want it revoked")
 			}
 
-			// A block from a token's page is one block for each id.
-			for range map[string]int{"id": 1, "token": 2}[c.blockBy] {
-				d.Advance(time.Second)
-				d.admin.Perform(open(c.liftBy), "Lift the block")
-			}
+			d.Advance(time.Second)
+			d.admin.Perform(open(c.liftBy), "Lift the block")
 			if !d.isActive(tokens[0]) || !d.isActive(tokens[1]) || strings.Contains(open("list"), "Lift the block") {
 				t.Errorf("a part of the block is in force after it was lifted:\n%s", open("list"))
 			}

@@ -8,7 +8,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -57,29 +56,18 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		return nil
 	}
 
-	options := &revokdv1.WriteOptions{Confirmation: v.form.Get("confirmation")}
-	res, err := v.write(m, options)
-	var missed error // why a further block has failed
-	if err == nil || isStoredFailure(err) || wire.Detail[revokdv1.Receipt](err) != nil {
-		missed = v.blockAlso(m.GetBlock(), p.also, options)
-	}
+	res, err := v.write(m, &revokdv1.WriteOptions{Confirmation: v.form.Get("confirmation")})
 	d := &resultPage{
 		Act: p.action, Whom: p.Whom, Ends: blockEnd(res), Notes: generalNotes(res), Void: noMatchNotes(res),
 		At: v.cfg.Now(),
 	}
 	v.hideAdminAdviceInAll(d.Notes, d.Void)
 
-	if isStoredFailure(err) || missed != nil {
-		why := v.hideAdminAdvice(asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit()))
-		switch {
-		case errorKind(err) == "void":
-			d.Text, d.Void = voidHeading, []string{why}
-		case errorKind(err) == "incomplete":
-			d.Text, d.Problem = incompleteHeading, why
-		default:
-			why, _ = messageAndStatus(missed)
-			d.Text = incompleteHeading
-			d.Problem = "The block of the user's other id has failed. " + v.hideAdminAdvice(why)
+	if isStoredFailure(err) {
+		d.Text = incompleteHeading
+		d.Problem = v.hideAdminAdvice(asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit()))
+		if errorKind(err) == "void" {
+			d.Text, d.Problem, d.Void = voidHeading, "", []string{d.Problem}
 		}
 		d.Changed = true
 		v.lookUpAfterAction(s, d)
@@ -127,25 +115,6 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		d.Holders = &held
 	}
 	return d
-}
-
-// blockAlso repeats block for each of matches. It does nothing if block is nil.
-func (v *request) blockAlso(
-	block *revokdv1.BlockRequest, matches []revocation.Match, o *revokdv1.WriteOptions,
-) (err error) {
-	if block == nil {
-		return nil
-	}
-	for _, m := range matches {
-		_, failed := v.write(&revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{
-			Block: &revokdv1.BlockRequest{
-				Match: wire.MatchMessage(m), ExpiresAt: block.GetExpiresAt(),
-				Reason: block.GetReason(), Comment: block.GetComment(),
-			},
-		}}, o)
-		err = cmp.Or(err, failed)
-	}
-	return err
 }
 
 // lookUpAfterAction looks the subject up again and stores its new state in d. After "log out all other devices", it

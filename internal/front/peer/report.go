@@ -14,11 +14,11 @@ import (
 func (f *Front) mergeClaimReport(
 	_ context.Context, call *server.Request, m *pb.ReportRequest,
 ) (*pb.ReportResponse, error) {
-	theirs := node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay(), Checks: m.GetChecks()}
+	theirs := node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay(), Limited: m.GetLimited(), Checks: m.GetChecks()}
 	f.node.Learn(theirs, call.Caller.LimitedID())
 	if !m.GetMutual() || !call.Caller.Has(access.AdminsAndNodes) {
 		return &pb.ReportResponse{}, nil
 	}
 	ours := f.node.Report()
-	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay, Checks: ours.Checks}, nil
+	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay, Limited: ours.Limited, Checks: ours.Checks}, nil
 }

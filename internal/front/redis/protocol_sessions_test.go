@@ -23,6 +23,7 @@ func TestKeyThatMayNameSessionRevokesIt(t *testing.T) {
 		{key: "sid:revoked:ID", commands: "SET KEY yes -> +OK\nEXPIRE KEY 3600 -> 1", session: true},
 		{key: "session:revoked:ID", commands: "SETEX KEY 5 yes -> +OK\nEXPIRE KEY 3600 -> 1", session: true},
 		{key: "session:revoked:ID", commands: "MSET KEY yes bl:a 1 -> +OK", session: true, endless: true},
+		{key: "sess:jwt:blacklist:ID", commands: "SETEX KEY 3600 yes -> +OK"},
 		{key: "session:revoked:ID", commands: "SETEX KEY 3600 yes -> +OK", layout: "session:revoked:{jti}"},
 		{key: "revoked:ID", commands: "SETEX KEY 3600 yes -> +OK"},
 	} {

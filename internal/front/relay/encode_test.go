@@ -79,10 +79,12 @@ func checkNoFieldDropped[T any, M proto.Message](t *testing.T, base T, encode fu
 // Each field of a write either changes the forwarded message or causes an error. None is silently dropped.
 func TestNoFieldIsDropped(t *testing.T) {
 	// Target selects which other fields apply, so it is not varied but gets one call for each value.
-	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
-	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
+	// The node derives WantsOutcome from the message.
+	except := []string{"Target", "WantsOutcome"}
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, except...)
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, except...)
 	who := &revocation.Who{User: revocation.String("ann")}
-	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByWho, Who: who}, encodeWrite, "Target")
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByWho, Who: who}, encodeWrite, except...)
 	checkNoFieldDropped(t, revocation.Who{}, encodeWho)
 	checkNoFieldDropped(t, service.Renewal{}, encodeRenewal)
 	checkNoFieldDropped(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {

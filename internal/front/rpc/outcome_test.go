@@ -141,6 +141,29 @@ func TestNamelessRefreshTokensFailWritesByID(t *testing.T) {
 	a.wantOutcome("incomplete", "Block", ann)
 	a.wantOutcome("ok", "Revoke", `{"match":{"claims":{"jti":"r1"}}}`)
 	a.wantOutcome("ok", "Block", ann)
+
+	// Guests' tokens are no witness, although they look like the others.
+	a.show(2, -60, `"iss":"shop","type":"refresh","jti":"g$","guest":true`)
+	a.wantOutcome("ok", "Block", ann)
+}
+
+// Tokens that are dated ahead fail only the cutoffs of their own issuer, and only while they are active.
+func TestTokensAheadFailTheirOwnCutoffs(t *testing.T) {
+	t.Parallel()
+	a := app{apitest.Start(t, apitest.NoKey), t}
+	advanceToEndOfSecond(a.Fixture)
+	a.show(2, -60, `"iss":"shop","sub":"$"`)
+	a.show(2, 60, `"iss":"blog","sub":"9$","jti":"ahead$"`)
+
+	const ofBlog = `{"who":{"issuer":"blog","user":"1"}}`
+	a.wantOutcome("ok", "Revoke", `{"who":{"user":"1"}}`)
+	a.wantOutcome("ok", "Revoke",
+		`{"token":"`+a.sign(-60, `"iss":"shop","sub":"1"`)+`","verified":true,"scope":"SCOPE_SUBJECT"}`)
+	a.wantOutcome("incomplete", "Revoke", ofBlog)
+	for _, jti := range []string{"ahead1", "ahead2"} {
+		a.wantOutcome("ok", "Revoke", `{"match":{"claims":{"jti":"`+jti+`"}}}`)
+	}
+	a.wantOutcome("ok", "Revoke", ofBlog)
 }
 
 // A block and an unblock by id reach what a logout reaches, and fail where it fails.
@@ -159,13 +182,18 @@ func TestBlockReachesWhatALogoutReaches(t *testing.T) {
 	a.wantOutcome("ok", "Unblock", ann)
 	a.wantVerdict("ACTIVE", "the unblocked user", login)
 
-	// An unblock lifts the further match even at a node that has not seen the tokens, unless it is another user's.
-	for seen, want := range map[string]string{`"sub":"9"`: "ACTIVE", `"sub":"9","userID":9`: "REVOKED"} {
-		a = newApp(t)
-		a.wantOutcome("ok", "Block", `{"match":{"claims":{"userID":"2"}}}`)
-		a.use(1, seen)
-		a.wantOutcome("ok", "Unblock", ann)
-		a.wantVerdict(want, "the user beside "+seen, login)
+	// A match names only its claims. But its unblock lifts all that was blocked with it.
+	const sub, userID = `{"match":{"claims":{"sub":"2"}}}`, `{"match":{"claims":{"userID":"2"}}}`
+	for _, c := range []struct{ method, request, outcome, want string }{
+		{"Block", sub, "void", "ACTIVE"},
+		{"Block", userID, "ok", "REVOKED"},
+		{"Unblock", sub, "ok", "REVOKED"},
+		{"Block", ann, "ok", "REVOKED"},
+		{"Unblock", sub, "ok", "ACTIVE"},
+	} {
+		a.Advance(time.Second)
+		a.wantOutcome(c.outcome, c.method, c.request)
+		a.wantVerdict(c.want, "the user after "+c.method+c.request, login)
 	}
 
 	// A wrong id fails both, unless there is a block to lift.
@@ -192,7 +220,9 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 		"a number beside ids":         {seen: []string{`"sub":"1","userId":$`}, n: 3, refused: true},
 		"one new name":                {seen: []string{constant}, n: 2},
 		"many names of a number":      {seen: []string{`"sub":"4711","username":"u$"`}, n: 9},
-		"ids of tokens":               {seen: []string{`"sub":"4711","id":$`}, n: 9},
+		"the audience":                {seen: []string{`"sub":"shop","username":"u$"`}, n: 3, refused: true},
+		"many names of a name":        {seen: []string{`"sub":"alice","email":"u$@shop.test"`}, n: 9},
+		"ids of tokens":               {seen: []string{`"sub":"admin","id":$`}, n: 9},
 		"many names, then a stranger": {seen: []string{constant, `"sub":"bob"`}, n: 9},
 		"sub is stated":               {seen: []string{constant}, n: 3, claim: "sub"},
 	} {
@@ -221,6 +251,7 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 			a.wantOutcome("ok", "Unblock", `{"who":{"user":"`+id+`"}}`)
 			a.wantVerdict(verdict, "the token", raw)
 			a.wantOutcome("ok", "Logout", `{"token":"`+raw+`"}`)
+			a.wantOutcome("ok", "Revoke", `{"match":{"claims":{"sub":"`+id+`"}}}`)
 		})
 	}
 }
@@ -231,6 +262,7 @@ func TestCutoffCoversARoundedIAT(t *testing.T) {
 	a := app{apitest.Start(t, apitest.NoKey), t}
 	advanceToEndOfSecond(a.Fixture)
 	a.show(1, 1, `"iss":"kutt","sub":"bob"`)
+	a.show(1, 1, `"iss":"wiki","sub":"bob"`)
 
 	for iss, want := range map[string]string{"kutt": "VERDICT_REVOKED", "shop": "VERDICT_ACTIVE"} {
 		claims := fmt.Sprintf(`"iss":%q,"sub":"ann-%[1]s"`, iss)

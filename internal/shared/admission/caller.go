@@ -81,9 +81,9 @@ func (c *Caller) Narrow(m revocation.Match, lookup func(claim string) revocation
 	return m, nil
 }
 
-// LimitedID returns c.ID if grants or actions keep c from revoking every user, and otherwise "". c may be nil.
+// LimitedID returns c.ID unless c may log out and block every user, and then "". c may be nil.
 func (c *Caller) LimitedID() string {
-	if c == nil || c.Admin || len(c.Grants) == 0 && c.Actions == 0 {
+	if c == nil || c.Admin || len(c.Grants) == 0 && (c.Actions == 0 || c.Actions&(Logout|Block) == Logout|Block) {
 		return ""
 	}
 	return c.ID

@@ -9,14 +9,13 @@
 package revokdv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -28,10 +27,11 @@ const (
 
 type ReportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`       // JSON of package revocation: names and formats of claims, never their values
-	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"` // from a node: the same with the reports of credentials that may not revoke every user
-	Mutual        bool                   `protobuf:"varint,3,opt,name=mutual,proto3" json:"mutual,omitempty"`  // from a node: it asks for the report of the other one
-	Checks        []byte                 `protobuf:"bytes,4,opt,name=checks,proto3" json:"checks,omitempty"`   // from a node: JSON of package node that says how applications check tokens
+	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`                                                                                 // JSON of package revocation: names and formats of claims, never their values
+	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"`                                                                           // from a node: the same with the reports of credentials that may not revoke every user
+	Mutual        bool                   `protobuf:"varint,3,opt,name=mutual,proto3" json:"mutual,omitempty"`                                                                            // from a node: it asks for the report of the other one
+	Checks        []byte                 `protobuf:"bytes,4,opt,name=checks,proto3" json:"checks,omitempty"`                                                                             // from a node: JSON of package node that says how applications check tokens
+	Limited       map[string][]byte      `protobuf:"bytes,5,rep,name=limited,proto3" json:"limited,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // from a node: what each credential that may not revoke every user has shown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,11 +94,19 @@ func (x *ReportRequest) GetChecks() []byte {
 	return nil
 }
 
+func (x *ReportRequest) GetLimited() map[string][]byte {
+	if x != nil {
+		return x.Limited
+	}
+	return nil
+}
+
 type ReportResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`
 	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"`
 	Checks        []byte                 `protobuf:"bytes,3,opt,name=checks,proto3" json:"checks,omitempty"`
+	Limited       map[string][]byte      `protobuf:"bytes,4,rep,name=limited,proto3" json:"limited,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +158,13 @@ func (x *ReportResponse) GetHearsay() []byte {
 func (x *ReportResponse) GetChecks() []byte {
 	if x != nil {
 		return x.Checks
+	}
+	return nil
+}
+
+func (x *ReportResponse) GetLimited() map[string][]byte {
+	if x != nil {
+		return x.Limited
 	}
 	return nil
 }
@@ -3024,7 +3039,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[41]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3051,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[41]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,16 +3092,24 @@ var File_revokd_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"m\n" +
+	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"\xea\x01\n" +
 	"\rReportRequest\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
 	"\ahearsay\x18\x02 \x01(\fR\ahearsay\x12\x16\n" +
 	"\x06mutual\x18\x03 \x01(\bR\x06mutual\x12\x16\n" +
-	"\x06checks\x18\x04 \x01(\fR\x06checks\"V\n" +
+	"\x06checks\x18\x04 \x01(\fR\x06checks\x12?\n" +
+	"\alimited\x18\x05 \x03(\v2%.revokd.v1.ReportRequest.LimitedEntryR\alimited\x1a:\n" +
+	"\fLimitedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd4\x01\n" +
 	"\x0eReportResponse\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
 	"\ahearsay\x18\x02 \x01(\fR\ahearsay\x12\x16\n" +
-	"\x06checks\x18\x03 \x01(\fR\x06checks\"\x85\x02\n" +
+	"\x06checks\x18\x03 \x01(\fR\x06checks\x12@\n" +
+	"\alimited\x18\x04 \x03(\v2&.revokd.v1.ReportResponse.LimitedEntryR\alimited\x1a:\n" +
+	"\fLimitedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x85\x02\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
 	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01\x12\x16\n" +
@@ -3358,150 +3381,151 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var (
-	file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
-	file_revokd_v1_cluster_proto_goTypes  = []any{
-		(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
-		(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
-		(*ExchangeMessage)(nil),             // 2: revokd.v1.ExchangeMessage
-		(*LookupRequest)(nil),               // 3: revokd.v1.LookupRequest
-		(*LookupResponse)(nil),              // 4: revokd.v1.LookupResponse
-		(*MembersRequest)(nil),              // 5: revokd.v1.MembersRequest
-		(*MembersResponse)(nil),             // 6: revokd.v1.MembersResponse
-		(*Voters)(nil),                      // 7: revokd.v1.Voters
-		(*Member)(nil),                      // 8: revokd.v1.Member
-		(*Lag)(nil),                         // 9: revokd.v1.Lag
-		(*JoinRequest)(nil),                 // 10: revokd.v1.JoinRequest
-		(*JoinResponse)(nil),                // 11: revokd.v1.JoinResponse
-		(*LeaveRequest)(nil),                // 12: revokd.v1.LeaveRequest
-		(*LeaveResponse)(nil),               // 13: revokd.v1.LeaveResponse
-		(*ForgetRequest)(nil),               // 14: revokd.v1.ForgetRequest
-		(*ForgetResponse)(nil),              // 15: revokd.v1.ForgetResponse
-		(*ChangeVotersRequest)(nil),         // 16: revokd.v1.ChangeVotersRequest
-		(*ChangeVotersResponse)(nil),        // 17: revokd.v1.ChangeVotersResponse
-		(*GossipKeysRequest)(nil),           // 18: revokd.v1.GossipKeysRequest
-		(*GossipKeysResponse)(nil),          // 19: revokd.v1.GossipKeysResponse
-		(*FingerprintKeysRequest)(nil),      // 20: revokd.v1.FingerprintKeysRequest
-		(*FingerprintKeysResponse)(nil),     // 21: revokd.v1.FingerprintKeysResponse
-		(*FingerprintKey)(nil),              // 22: revokd.v1.FingerprintKey
-		(*IdentityRequest)(nil),             // 23: revokd.v1.IdentityRequest
-		(*IdentityResponse)(nil),            // 24: revokd.v1.IdentityResponse
-		(*NodesRequest)(nil),                // 25: revokd.v1.NodesRequest
-		(*NodesResponse)(nil),               // 26: revokd.v1.NodesResponse
-		(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
-		(*Followers)(nil),                   // 28: revokd.v1.Followers
-		(*Follower)(nil),                    // 29: revokd.v1.Follower
-		(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
-		(*Lapse)(nil),                       // 31: revokd.v1.Lapse
-		(*LoadRequest)(nil),                 // 32: revokd.v1.LoadRequest
-		(*LoadResponse)(nil),                // 33: revokd.v1.LoadResponse
-		(*LoadSample)(nil),                  // 34: revokd.v1.LoadSample
-		(*AuditRequest)(nil),                // 35: revokd.v1.AuditRequest
-		(*AuditResponse)(nil),               // 36: revokd.v1.AuditResponse
-		(*AuditLine)(nil),                   // 37: revokd.v1.AuditLine
-		(*BlocksRequest)(nil),               // 38: revokd.v1.BlocksRequest
-		(*BlocksResponse)(nil),              // 39: revokd.v1.BlocksResponse
-		(*BlockEntry)(nil),                  // 40: revokd.v1.BlockEntry
-		(*GossipKeysResponse_NodeKeys)(nil), // 41: revokd.v1.GossipKeysResponse.NodeKeys
-		nil,                                 // 42: revokd.v1.IdentityResponse.DigestsEntry
-		(*durationpb.Duration)(nil),         // 43: google.protobuf.Duration
-		(*timestamppb.Timestamp)(nil),       // 44: google.protobuf.Timestamp
-		(*StatusResponse)(nil),              // 45: revokd.v1.StatusResponse
-		(*Match)(nil),                       // 46: revokd.v1.Match
-		(*Who)(nil),                         // 47: revokd.v1.Who
-		RuleKind(0),                         // 48: revokd.v1.RuleKind
-		(*Rule)(nil),                        // 49: revokd.v1.Rule
-	}
-)
-
+var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_revokd_v1_cluster_proto_goTypes = []any{
+	(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
+	(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
+	(*ExchangeMessage)(nil),             // 2: revokd.v1.ExchangeMessage
+	(*LookupRequest)(nil),               // 3: revokd.v1.LookupRequest
+	(*LookupResponse)(nil),              // 4: revokd.v1.LookupResponse
+	(*MembersRequest)(nil),              // 5: revokd.v1.MembersRequest
+	(*MembersResponse)(nil),             // 6: revokd.v1.MembersResponse
+	(*Voters)(nil),                      // 7: revokd.v1.Voters
+	(*Member)(nil),                      // 8: revokd.v1.Member
+	(*Lag)(nil),                         // 9: revokd.v1.Lag
+	(*JoinRequest)(nil),                 // 10: revokd.v1.JoinRequest
+	(*JoinResponse)(nil),                // 11: revokd.v1.JoinResponse
+	(*LeaveRequest)(nil),                // 12: revokd.v1.LeaveRequest
+	(*LeaveResponse)(nil),               // 13: revokd.v1.LeaveResponse
+	(*ForgetRequest)(nil),               // 14: revokd.v1.ForgetRequest
+	(*ForgetResponse)(nil),              // 15: revokd.v1.ForgetResponse
+	(*ChangeVotersRequest)(nil),         // 16: revokd.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),        // 17: revokd.v1.ChangeVotersResponse
+	(*GossipKeysRequest)(nil),           // 18: revokd.v1.GossipKeysRequest
+	(*GossipKeysResponse)(nil),          // 19: revokd.v1.GossipKeysResponse
+	(*FingerprintKeysRequest)(nil),      // 20: revokd.v1.FingerprintKeysRequest
+	(*FingerprintKeysResponse)(nil),     // 21: revokd.v1.FingerprintKeysResponse
+	(*FingerprintKey)(nil),              // 22: revokd.v1.FingerprintKey
+	(*IdentityRequest)(nil),             // 23: revokd.v1.IdentityRequest
+	(*IdentityResponse)(nil),            // 24: revokd.v1.IdentityResponse
+	(*NodesRequest)(nil),                // 25: revokd.v1.NodesRequest
+	(*NodesResponse)(nil),               // 26: revokd.v1.NodesResponse
+	(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
+	(*Followers)(nil),                   // 28: revokd.v1.Followers
+	(*Follower)(nil),                    // 29: revokd.v1.Follower
+	(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
+	(*Lapse)(nil),                       // 31: revokd.v1.Lapse
+	(*LoadRequest)(nil),                 // 32: revokd.v1.LoadRequest
+	(*LoadResponse)(nil),                // 33: revokd.v1.LoadResponse
+	(*LoadSample)(nil),                  // 34: revokd.v1.LoadSample
+	(*AuditRequest)(nil),                // 35: revokd.v1.AuditRequest
+	(*AuditResponse)(nil),               // 36: revokd.v1.AuditResponse
+	(*AuditLine)(nil),                   // 37: revokd.v1.AuditLine
+	(*BlocksRequest)(nil),               // 38: revokd.v1.BlocksRequest
+	(*BlocksResponse)(nil),              // 39: revokd.v1.BlocksResponse
+	(*BlockEntry)(nil),                  // 40: revokd.v1.BlockEntry
+	nil,                                 // 41: revokd.v1.ReportRequest.LimitedEntry
+	nil,                                 // 42: revokd.v1.ReportResponse.LimitedEntry
+	(*GossipKeysResponse_NodeKeys)(nil), // 43: revokd.v1.GossipKeysResponse.NodeKeys
+	nil,                                 // 44: revokd.v1.IdentityResponse.DigestsEntry
+	(*durationpb.Duration)(nil),         // 45: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 46: google.protobuf.Timestamp
+	(*StatusResponse)(nil),              // 47: revokd.v1.StatusResponse
+	(*Match)(nil),                       // 48: revokd.v1.Match
+	(*Who)(nil),                         // 49: revokd.v1.Who
+	(RuleKind)(0),                       // 50: revokd.v1.RuleKind
+	(*Rule)(nil),                        // 51: revokd.v1.Rule
+}
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	43, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	43, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
-	8,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
-	7,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	44, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	43, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	43, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	43, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	43, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
-	9,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	43, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	43, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	43, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	43, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
-	7,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	41, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	43, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
-	22, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	44, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	43, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
-	42, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
-	27, // 21: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	45, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
-	28, // 23: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
-	29, // 24: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
-	30, // 25: revokd.v1.Followers.slow:type_name -> revokd.v1.SlowHolder
-	31, // 26: revokd.v1.Followers.lapses:type_name -> revokd.v1.Lapse
-	43, // 27: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
-	43, // 28: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
-	43, // 29: revokd.v1.SlowHolder.longest:type_name -> google.protobuf.Duration
-	43, // 30: revokd.v1.SlowHolder.since_last:type_name -> google.protobuf.Duration
-	43, // 31: revokd.v1.Lapse.since:type_name -> google.protobuf.Duration
-	34, // 32: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	44, // 33: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	43, // 34: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	43, // 35: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	43, // 36: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	43, // 37: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	43, // 38: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	44, // 39: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	44, // 40: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	46, // 41: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	47, // 42: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
-	37, // 43: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	44, // 44: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
-	27, // 45: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	44, // 46: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	48, // 47: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
-	40, // 48: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
-	27, // 49: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
-	49, // 50: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
-	46, // 51: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
-	2,  // 52: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	3,  // 53: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	0,  // 54: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
-	5,  // 55: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	10, // 56: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	12, // 57: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	14, // 58: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	16, // 59: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	18, // 60: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	20, // 61: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	23, // 62: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	25, // 63: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	32, // 64: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	35, // 65: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	38, // 66: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
-	2,  // 67: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	4,  // 68: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	1,  // 69: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
-	6,  // 70: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	11, // 71: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	13, // 72: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	15, // 73: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	17, // 74: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	19, // 75: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	21, // 76: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	24, // 77: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	26, // 78: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	33, // 79: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	36, // 80: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	39, // 81: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
-	67, // [67:82] is the sub-list for method output_type
-	52, // [52:67] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	41, // 0: revokd.v1.ReportRequest.limited:type_name -> revokd.v1.ReportRequest.LimitedEntry
+	42, // 1: revokd.v1.ReportResponse.limited:type_name -> revokd.v1.ReportResponse.LimitedEntry
+	45, // 2: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	45, // 3: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	8,  // 4: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
+	7,  // 5: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
+	46, // 6: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	45, // 7: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	45, // 8: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	45, // 9: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	45, // 10: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	9,  // 11: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
+	45, // 12: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	45, // 13: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	45, // 14: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	45, // 15: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	7,  // 16: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
+	43, // 17: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	45, // 18: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	22, // 19: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
+	46, // 20: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	45, // 21: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	44, // 22: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
+	27, // 23: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
+	47, // 24: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	28, // 25: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
+	29, // 26: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
+	30, // 27: revokd.v1.Followers.slow:type_name -> revokd.v1.SlowHolder
+	31, // 28: revokd.v1.Followers.lapses:type_name -> revokd.v1.Lapse
+	45, // 29: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	45, // 30: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	45, // 31: revokd.v1.SlowHolder.longest:type_name -> google.protobuf.Duration
+	45, // 32: revokd.v1.SlowHolder.since_last:type_name -> google.protobuf.Duration
+	45, // 33: revokd.v1.Lapse.since:type_name -> google.protobuf.Duration
+	34, // 34: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
+	46, // 35: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	45, // 36: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	45, // 37: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	45, // 38: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	45, // 39: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	45, // 40: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	46, // 41: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	46, // 42: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	48, // 43: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	49, // 44: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	37, // 45: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
+	46, // 46: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	27, // 47: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
+	46, // 48: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	50, // 49: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
+	40, // 50: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
+	27, // 51: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
+	51, // 52: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
+	48, // 53: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
+	2,  // 54: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	3,  // 55: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	0,  // 56: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
+	5,  // 57: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	10, // 58: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	12, // 59: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	14, // 60: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	16, // 61: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	18, // 62: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	20, // 63: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	23, // 64: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	25, // 65: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	32, // 66: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	35, // 67: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	38, // 68: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
+	2,  // 69: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	4,  // 70: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	1,  // 71: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
+	6,  // 72: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	11, // 73: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	13, // 74: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	15, // 75: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	17, // 76: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	19, // 77: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	21, // 78: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	24, // 79: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	26, // 80: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	33, // 81: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	36, // 82: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	39, // 83: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
+	69, // [69:84] is the sub-list for method output_type
+	54, // [54:69] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -3533,7 +3557,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

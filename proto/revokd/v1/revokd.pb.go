@@ -17,15 +17,14 @@
 package revokdv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	structpb "google.golang.org/protobuf/types/known/structpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -5617,84 +5616,81 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_revokd_proto_rawDescData
 }
 
-var (
-	file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-	file_revokd_v1_revokd_proto_msgTypes  = make([]protoimpl.MessageInfo, 58)
-	file_revokd_v1_revokd_proto_goTypes   = []any{
-		Scope(0),                      // 0: revokd.v1.Scope
-		Reason(0),                     // 1: revokd.v1.Reason
-		AckLevel(0),                   // 2: revokd.v1.AckLevel
-		Freshness(0),                  // 3: revokd.v1.Freshness
-		LogoutScope(0),                // 4: revokd.v1.LogoutScope
-		Outcome(0),                    // 5: revokd.v1.Outcome
-		Durability(0),                 // 6: revokd.v1.Durability
-		Rotation(0),                   // 7: revokd.v1.Rotation
-		Verdict(0),                    // 8: revokd.v1.Verdict
-		RuleKind(0),                   // 9: revokd.v1.RuleKind
-		(*Match)(nil),                 // 10: revokd.v1.Match
-		(*Who)(nil),                   // 11: revokd.v1.Who
-		(*Note)(nil),                  // 12: revokd.v1.Note
-		(*Below)(nil),                 // 13: revokd.v1.Below
-		(*Keep)(nil),                  // 14: revokd.v1.Keep
-		(*LogoutRequest)(nil),         // 15: revokd.v1.LogoutRequest
-		(*RevokeRequest)(nil),         // 16: revokd.v1.RevokeRequest
-		(*Attachment)(nil),            // 17: revokd.v1.Attachment
-		(*WriteOptions)(nil),          // 18: revokd.v1.WriteOptions
-		(*Confirmation)(nil),          // 19: revokd.v1.Confirmation
-		(*RevokeResponse)(nil),        // 20: revokd.v1.RevokeResponse
-		(*RehearseRequest)(nil),       // 21: revokd.v1.RehearseRequest
-		(*RehearseResponse)(nil),      // 22: revokd.v1.RehearseResponse
-		(*Receipt)(nil),               // 23: revokd.v1.Receipt
-		(*Position)(nil),              // 24: revokd.v1.Position
-		(*BlockRequest)(nil),          // 25: revokd.v1.BlockRequest
-		(*UnblockRequest)(nil),        // 26: revokd.v1.UnblockRequest
-		(*WithdrawRequest)(nil),       // 27: revokd.v1.WithdrawRequest
-		(*RevokeBatchRequest)(nil),    // 28: revokd.v1.RevokeBatchRequest
-		(*RevokeBatchResponse)(nil),   // 29: revokd.v1.RevokeBatchResponse
-		(*RevokeResult)(nil),          // 30: revokd.v1.RevokeResult
-		(*ItemError)(nil),             // 31: revokd.v1.ItemError
-		(*RevokeStreamRequest)(nil),   // 32: revokd.v1.RevokeStreamRequest
-		(*RevokeStreamResponse)(nil),  // 33: revokd.v1.RevokeStreamResponse
-		(*CountedNote)(nil),           // 34: revokd.v1.CountedNote
-		(*IndexedError)(nil),          // 35: revokd.v1.IndexedError
-		(*RotateRequest)(nil),         // 36: revokd.v1.RotateRequest
-		(*Next)(nil),                  // 37: revokd.v1.Next
-		(*RotateResponse)(nil),        // 38: revokd.v1.RotateResponse
-		(*RotateBatchRequest)(nil),    // 39: revokd.v1.RotateBatchRequest
-		(*RotateBatchResponse)(nil),   // 40: revokd.v1.RotateBatchResponse
-		(*RotateResult)(nil),          // 41: revokd.v1.RotateResult
-		(*CheckRequest)(nil),          // 42: revokd.v1.CheckRequest
-		(*CheckBatchRequest)(nil),     // 43: revokd.v1.CheckBatchRequest
-		(*CheckBatchResponse)(nil),    // 44: revokd.v1.CheckBatchResponse
-		(*CheckResult)(nil),           // 45: revokd.v1.CheckResult
-		(*CheckResponse)(nil),         // 46: revokd.v1.CheckResponse
-		(*Rule)(nil),                  // 47: revokd.v1.Rule
-		(*ExplainResponse)(nil),       // 48: revokd.v1.ExplainResponse
-		(*StatusRequest)(nil),         // 49: revokd.v1.StatusRequest
-		(*StatusResponse)(nil),        // 50: revokd.v1.StatusResponse
-		(*Condition)(nil),             // 51: revokd.v1.Condition
-		(*StoreStatus)(nil),           // 52: revokd.v1.StoreStatus
-		(*ReplicationStatus)(nil),     // 53: revokd.v1.ReplicationStatus
-		(*JournalStatus)(nil),         // 54: revokd.v1.JournalStatus
-		(*MintTokenRequest)(nil),      // 55: revokd.v1.MintTokenRequest
-		(*MintTokenResponse)(nil),     // 56: revokd.v1.MintTokenResponse
-		(*ErrorDetail)(nil),           // 57: revokd.v1.ErrorDetail
-		(*DiagnoseRequest)(nil),       // 58: revokd.v1.DiagnoseRequest
-		(*DiagnoseResponse)(nil),      // 59: revokd.v1.DiagnoseResponse
-		(*DiagnosedToken)(nil),        // 60: revokd.v1.DiagnosedToken
-		(*DiagnosedLogout)(nil),       // 61: revokd.v1.DiagnosedLogout
-		(*Problem)(nil),               // 62: revokd.v1.Problem
-		(*NotReadyReason)(nil),        // 63: revokd.v1.NotReadyReason
-		nil,                           // 64: revokd.v1.Match.ClaimsEntry
-		nil,                           // 65: revokd.v1.Match.IntegersEntry
-		nil,                           // 66: revokd.v1.Match.BooleansEntry
-		(*ExplainResponse_Step)(nil),  // 67: revokd.v1.ExplainResponse.Step
-		(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
-		(*durationpb.Duration)(nil),   // 69: google.protobuf.Duration
-		(*structpb.Struct)(nil),       // 70: google.protobuf.Struct
-	}
-)
-
+var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_revokd_v1_revokd_proto_goTypes = []any{
+	(Scope)(0),                    // 0: revokd.v1.Scope
+	(Reason)(0),                   // 1: revokd.v1.Reason
+	(AckLevel)(0),                 // 2: revokd.v1.AckLevel
+	(Freshness)(0),                // 3: revokd.v1.Freshness
+	(LogoutScope)(0),              // 4: revokd.v1.LogoutScope
+	(Outcome)(0),                  // 5: revokd.v1.Outcome
+	(Durability)(0),               // 6: revokd.v1.Durability
+	(Rotation)(0),                 // 7: revokd.v1.Rotation
+	(Verdict)(0),                  // 8: revokd.v1.Verdict
+	(RuleKind)(0),                 // 9: revokd.v1.RuleKind
+	(*Match)(nil),                 // 10: revokd.v1.Match
+	(*Who)(nil),                   // 11: revokd.v1.Who
+	(*Note)(nil),                  // 12: revokd.v1.Note
+	(*Below)(nil),                 // 13: revokd.v1.Below
+	(*Keep)(nil),                  // 14: revokd.v1.Keep
+	(*LogoutRequest)(nil),         // 15: revokd.v1.LogoutRequest
+	(*RevokeRequest)(nil),         // 16: revokd.v1.RevokeRequest
+	(*Attachment)(nil),            // 17: revokd.v1.Attachment
+	(*WriteOptions)(nil),          // 18: revokd.v1.WriteOptions
+	(*Confirmation)(nil),          // 19: revokd.v1.Confirmation
+	(*RevokeResponse)(nil),        // 20: revokd.v1.RevokeResponse
+	(*RehearseRequest)(nil),       // 21: revokd.v1.RehearseRequest
+	(*RehearseResponse)(nil),      // 22: revokd.v1.RehearseResponse
+	(*Receipt)(nil),               // 23: revokd.v1.Receipt
+	(*Position)(nil),              // 24: revokd.v1.Position
+	(*BlockRequest)(nil),          // 25: revokd.v1.BlockRequest
+	(*UnblockRequest)(nil),        // 26: revokd.v1.UnblockRequest
+	(*WithdrawRequest)(nil),       // 27: revokd.v1.WithdrawRequest
+	(*RevokeBatchRequest)(nil),    // 28: revokd.v1.RevokeBatchRequest
+	(*RevokeBatchResponse)(nil),   // 29: revokd.v1.RevokeBatchResponse
+	(*RevokeResult)(nil),          // 30: revokd.v1.RevokeResult
+	(*ItemError)(nil),             // 31: revokd.v1.ItemError
+	(*RevokeStreamRequest)(nil),   // 32: revokd.v1.RevokeStreamRequest
+	(*RevokeStreamResponse)(nil),  // 33: revokd.v1.RevokeStreamResponse
+	(*CountedNote)(nil),           // 34: revokd.v1.CountedNote
+	(*IndexedError)(nil),          // 35: revokd.v1.IndexedError
+	(*RotateRequest)(nil),         // 36: revokd.v1.RotateRequest
+	(*Next)(nil),                  // 37: revokd.v1.Next
+	(*RotateResponse)(nil),        // 38: revokd.v1.RotateResponse
+	(*RotateBatchRequest)(nil),    // 39: revokd.v1.RotateBatchRequest
+	(*RotateBatchResponse)(nil),   // 40: revokd.v1.RotateBatchResponse
+	(*RotateResult)(nil),          // 41: revokd.v1.RotateResult
+	(*CheckRequest)(nil),          // 42: revokd.v1.CheckRequest
+	(*CheckBatchRequest)(nil),     // 43: revokd.v1.CheckBatchRequest
+	(*CheckBatchResponse)(nil),    // 44: revokd.v1.CheckBatchResponse
+	(*CheckResult)(nil),           // 45: revokd.v1.CheckResult
+	(*CheckResponse)(nil),         // 46: revokd.v1.CheckResponse
+	(*Rule)(nil),                  // 47: revokd.v1.Rule
+	(*ExplainResponse)(nil),       // 48: revokd.v1.ExplainResponse
+	(*StatusRequest)(nil),         // 49: revokd.v1.StatusRequest
+	(*StatusResponse)(nil),        // 50: revokd.v1.StatusResponse
+	(*Condition)(nil),             // 51: revokd.v1.Condition
+	(*StoreStatus)(nil),           // 52: revokd.v1.StoreStatus
+	(*ReplicationStatus)(nil),     // 53: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 54: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 55: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 56: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 57: revokd.v1.ErrorDetail
+	(*DiagnoseRequest)(nil),       // 58: revokd.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),      // 59: revokd.v1.DiagnoseResponse
+	(*DiagnosedToken)(nil),        // 60: revokd.v1.DiagnosedToken
+	(*DiagnosedLogout)(nil),       // 61: revokd.v1.DiagnosedLogout
+	(*Problem)(nil),               // 62: revokd.v1.Problem
+	(*NotReadyReason)(nil),        // 63: revokd.v1.NotReadyReason
+	nil,                           // 64: revokd.v1.Match.ClaimsEntry
+	nil,                           // 65: revokd.v1.Match.IntegersEntry
+	nil,                           // 66: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 67: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 69: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 70: google.protobuf.Struct
+}
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	64,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
 	65,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry

@@ -49,34 +49,20 @@ func hiddenToken(ctx context.Context, name string) string {
 	return ""
 }
 
-// removals returns the Set-Cookie values that delete c, whatever its Domain is, and if its Path covers uri.
-func (c *tokenCookie) removals(ctx context.Context, uri string) []string {
-	dead, namesake := setcookie.Dead{Name: c.name}, ""
-	for _, other := range c.request.CookiesNamed(c.name) {
-		if other.Value == c.raw {
-			dead.Count++
-		} else {
-			namesake = other.Value
-		}
-	}
-	dead.Count = max(dead.Count, 1) // an enclosing middleware may have hidden it
-	if namesake != "" {
-		_, err := c.verifier.Verify(ctx, namesake)
-		dead.BesideActive = err == nil
-	}
-
+// removals returns the Set-Cookie values with which a refusal deletes c.
+func (c *tokenCookie) removals() []string {
 	h := c.request.Header
 	host := cmp.Or(h.Get("X-Forwarded-Host"), c.request.Host)
-	r := setcookie.Request{Cookies: strings.Join(h["Cookie"], ";"), Host: host, URI: uri}
-	return setcookie.Removals(r, []setcookie.Dead{dead})
+	r := setcookie.Request{Cookies: strings.Join(h["Cookie"], ";"), Host: host, URI: c.request.RequestURI}
+	return setcookie.Removals(r, c.name, []setcookie.Dead{{Name: c.name, Values: []string{c.raw}}})
 }
 
 // clearRevokedCookies is called after a logout. It verifies the token in each of the request's token cookies again, and
-// adds the headers to h that delete the cookie if the token is now revoked.
+// adds a header to h that deletes the cookie if the token is now revoked.
 func clearRevokedCookies(ctx context.Context, h http.Header) {
 	for c, _ := ctx.Value(cookieKey{}).(*tokenCookie); c != nil; c = c.outer {
 		if _, err := c.verifier.Verify(ctx, c.raw); shouldClearCookie(err) {
-			h["Set-Cookie"] = append(h["Set-Cookie"], c.removals(ctx, "/")...)
+			h.Add("Set-Cookie", setcookie.Removal(c.name))
 		}
 	}
 }

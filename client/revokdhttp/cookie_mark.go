@@ -32,7 +32,7 @@ func dropCookie(h http.Header, c *client.Client, cookie *tokenCookie) {
 	if setcookie.IsBackground(r.Header.Get("Sec-Fetch-Mode"), r.Header.Get("Accept")) && mayBeReplaced(c, cookie.raw) {
 		values = []string{markOf(cookie.name, cookie.raw).String()}
 	} else {
-		values = cookie.removals(r.Context(), r.RequestURI)
+		values = cookie.removals()
 	}
 
 	// Browsers apply Set-Cookie headers in order. Put the deletion first, so that it does not delete a new cookie that

@@ -8,6 +8,7 @@ import (
 	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -43,7 +44,7 @@ func newBrowser(t *testing.T, cookies ...string) browser {
 func loggedIn(t *testing.T, token string) browser { return newBrowser(t, "session="+token+"; Path=/") }
 
 // want sends h a POST request with the browser's cookies. It checks the status, and that the browser then has exactly
-// the cookies named in left, separated by spaces.
+// the cookies named in left, separated by spaces, beside any that count refusals.
 func (b browser) want(
 	what string, h http.Handler, status int, left string, headers ...string,
 ) *httptest.ResponseRecorder {
@@ -56,7 +57,9 @@ func (b browser) want(
 
 	var names []string
 	for _, c := range b.jar.Cookies(site) {
-		names = append(names, c.Name)
+		if !strings.HasPrefix(c.Name, "revokd-") {
+			names = append(names, c.Name)
+		}
 	}
 	if got := strings.Join(names, " "); w.Code != status || got != left {
 		b.t.Errorf("%s: status %d and the cookies %q, want %d and %q", what, w.Code, got, status, left)
@@ -374,7 +377,7 @@ func TestOnlyNamedCookieIsCleared(t *testing.T) {
 		for name, secure := range map[string]bool{"session": false, "__Host-id": true, "__Secure-id": true} {
 			w := newBrowser(t, name+value+"; Path=/").want(name, protect(n, greet, revokdhttp.Cookie(name)), 401, "")
 			for _, c := range w.Result().Cookies() { // the jar ignores prefixes
-				if c.Name != name || c.Secure != secure || name == "__Host-id" && c.Domain != "" {
+				if c.MaxAge < 0 && (c.Name != name || c.Secure != secure || c.Domain != "") {
 					t.Errorf("%s: Set-Cookie is %v, want that name with Secure = %v", name, c, secure)
 				}
 			}
@@ -396,16 +399,17 @@ func TestRevokedCookieLocksNobodyOut(t *testing.T) {
 		home, revoked := atSite(protect(n, greet, session, revokdhttp.Optional())), "session="+revokedToken(t, n)
 
 		for _, c := range []struct {
-			name    string
-			cookies []string
-			want    string // the greeting after one refusal
+			name     string
+			cookies  []string
+			refusals int
+			want     string // the greeting after them
 		}{
-			{"a Domain", []string{revoked + wide}, "hello "},
-			{"a Path", []string{revoked + "; Path=/account"}, "hello "},
-			{"before a new login's", []string{revoked + wide, "session=" + n.Token("ann") + "; Path=/"}, "hello ann"},
+			{"a Domain", []string{revoked + wide}, 2, "hello "},
+			{"a Path", []string{revoked + "; Path=/account"}, 2, "hello "},
+			{"before a good one", []string{revoked + "; Path=/", "session=" + n.Token("ann") + wide}, 1, "hello ann"},
 		} {
 			b := newBrowser(t, c.cookies...)
-			for _, want := range []int{401, 200} {
+			for _, want := range append(slices.Repeat([]int{401}, c.refusals), 200) {
 				var headers []string
 				for _, cookie := range b.jar.Cookies(site) {
 					headers = append(headers, "Cookie: "+cookie.String())
@@ -413,13 +417,16 @@ func TestRevokedCookieLocksNobodyOut(t *testing.T) {
 				w := send(home, http.MethodGet, headers...)
 				b.jar.SetCookies(site, w.Result().Cookies())
 				if w.Code != want || want == 200 && w.Body.String() != c.want {
-					t.Errorf("%s: the page gives %d %q, want 401 and then %q", c.name, w.Code, w.Body, c.want)
+					t.Errorf("%s: the page gives %d %q, want %d and at last %q", c.name, w.Code, w.Body, want, c.want)
 				}
 			}
 		}
 
-		logout := atSite(protect(n, revokdhttp.LogoutHandler(revokdauth.Logout), session))
-		newBrowser(t, "session="+n.Token("bob")+wide).want("a logout", logout, 204, "")
+		// The first refusal may arrive after a new cookie.
+		w := send(home, http.MethodGet, "Cookie: "+revoked)
+		b := newBrowser(t, "session="+n.Token("bob")+wide)
+		b.jar.SetCookies(site, w.Result().Cookies())
+		b.want("after a late refusal", home, 200, "session")
 	})
 }
 

@@ -56,9 +56,10 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // HTML. A refusal always clears the cookie after a block or a logout of the other devices, and for a minimum version,
 // which has no time.
 //
-// A refusal clears the cookie whatever its Domain and Path are, and a logout does if it has Path=/. Clear a Partitioned
-// one yourself, in [OnError] and your own logout handler. A cookie that OnError sets replaces the cleared one. To clear
-// nothing, read the cookie with [TokenFrom].
+// A logout and the first refusal clear only a cookie with Path=/ and no Domain. If the browser comes back with the same
+// token, further refusals try each Domain and Path, and count in a cookie whose name begins with "revokd-". Clear a
+// Partitioned one yourself, in [OnError] and your own logout handler. A cookie that OnError sets replaces the cleared
+// one. To clear nothing, read the cookie with [TokenFrom].
 //
 // If a login page redirects users who are logged in, put it behind [Optional], or the browser can loop between the two
 // pages. Show the form also in OnError, because Optional rejects an expired or invalid token:

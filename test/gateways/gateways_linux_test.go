@@ -334,10 +334,9 @@ func (b *deployment) checkRoutes() {
 		earlier += name + ": https://shop.example/?token=" + bob + "\n"
 	}
 
-	counter := regexp.MustCompile(`revokd-\w{8}=1; Max-Age=60; Path=/; HttpOnly`)
+	counter := regexp.MustCompile(`revokd-\w{8}=1; Max-Age=3600; Path=/; HttpOnly`)
 	removals := func(name string) string {
-		return strings.ReplaceAll("$/|$/; Domain=shop.example|$/orders|$/orders; Domain=shop.example|counter|$/",
-			"$", name+"=; Max-Age=0; Path=")
+		return strings.ReplaceAll("$|counter|$", "$", name+"=; Max-Age=0; Path=/")
 	}
 
 	type row struct {
@@ -409,10 +408,10 @@ func (b *deployment) checkLeftoverCookies() {
 		refusals int
 		kept     string
 	}{
-		"copies with a Domain": {[]string{"session=" + bob + wide, "copy=" + bob + wide}, 1, ""},
-		"a Path":               {[]string{"copy=" + bob + "; Path=/app/; Domain=shop.example"}, 2, ""},
+		"copies with a Domain": {[]string{"session=" + bob + wide, "copy=" + bob + wide}, 2, ""},
+		"a Path":               {[]string{"copy=" + bob + "; Path=/app/; Domain=shop.example"}, 3, ""},
 		"a sibling's cookie":   {[]string{"copy=opaque" + wide, "copy=" + bob + "; Path=/"}, 1, "opaque"},
-		"a sibling's leftover": {[]string{"session=" + bob + wide, "session=" + ann + "; Path=/"}, 1, ann},
+		"a good namesake":      {[]string{"session=" + bob + "; Path=/", "session=" + ann + wide}, 1, ann},
 		"a used link":          {[]string{"landing=" + link + wide}, 0, link},
 	} {
 		page := &url.URL{Scheme: "http", Host: "app.shop.example", Path: "/app/orders"}

@@ -26,9 +26,9 @@ const maxSearchTime = 250 * time.Millisecond
 
 // encodedLink matches a percent-encoded URL with a token, as in a cookie of analytics that has the landing page. Like
 // Referer, it may be a mail link that is used up. It has no character at which applications commonly split a cookie,
-// so that a thief gains nothing by disguising a token as a link.
-var encodedLink = regexp.MustCompile(
-	`(?i)https?%3A%2F%2F[\w.-]+(%3A\d+)?(%2F([\w.~-]|%2[356F]|%3[DF])*)?(%2F|%3D)ey[\w.-]+`)
+// so that a thief gains nothing by disguising a token as a link. A parameter belongs to it only after a ? or #.
+var encodedLink = regexp.MustCompile(`(?i)https?%3A%2F%2F[\w.-]+(%3A\d+)?(%2F([\w.~-]|%2[5F])*)?` +
+	`((%3F|%23)([\w.~-]|%2[356F]|%3[DF])*(%2F|%3D)|%2F)ey[\w.-]+`)
 
 // strayToken is a validly signed token outside the named places.
 type strayToken struct {
@@ -41,6 +41,8 @@ type strayToken struct {
 // suspect is a cookie or header with tokens that are not active.
 type suspect struct {
 	cookie     string // its name, or "" if it is not to be deleted
+	value      string
+	named      bool // by --gateway-cookie
 	tokens     []strayToken
 	hasRefresh bool // it also has an active refresh token
 }
@@ -69,13 +71,13 @@ func (g *Gateway) checkElsewhere(ctx context.Context, e *evaluation) {
 		if !s.hasTime() {
 			break
 		}
+		found := suspect{cookie: cookie, value: value}
 		if cookie != "" && strings.Contains(value, "%") {
 			value = encodedLink.ReplaceAllLiteralString(value, " ")
 		}
 		search := tokenSearch{lenient: true}
 		search.scan(value, 0)
 
-		found := suspect{cookie: cookie}
 		if slices.Contains(g.cookieNames, cookie) { // [evaluation.checkCookies] decides about its deletion
 			found.cookie = ""
 		}
@@ -93,6 +95,7 @@ func (g *Gateway) checkElsewhere(ctx context.Context, e *evaluation) {
 			}
 		}
 		if found.tokens != nil {
+			found.value = strings.TrimPrefix(strings.TrimSpace(found.value), cookie+"=")
 			e.suspects = append(e.suspects, found)
 		}
 	}
@@ -122,8 +125,8 @@ func (e *evaluation) judgeSuspects(s *straySearch) {
 		answer := service.NoToken
 		for _, t := range c.tokens {
 			switch {
-			case !s.hasTime() || e.isLeftover(t.raw, active):
-			case e.isLeftover(t.raw, unknown): // a 401 could end the session of the token that may replace it
+			case !s.hasTime() || e.isLeftover(t.raw, c.named, active):
+			case e.isLeftover(t.raw, c.named, unknown): // a 401 could end the session of its replacement
 				e.mergeAnswer(service.Unknown)
 				e.cause = cause
 			default:
@@ -132,7 +135,7 @@ func (e *evaluation) judgeSuspects(s *straySearch) {
 			}
 		}
 		if severity[answer] >= severity[service.Expired] {
-			e.rejectedCookies = append(e.rejectedCookies, rejectedCookie{c.cookie, answer, c.hasRefresh})
+			e.rejectedCookies = append(e.rejectedCookies, rejectedCookie{c.cookie, c.value, answer, c.hasRefresh})
 		}
 	}
 }
@@ -186,7 +189,7 @@ func (e *evaluation) checkStray(ctx context.Context, s *straySearch, raw string)
 
 	t := strayToken{raw, a.Status, a.Cause, a.IsRefresh()}
 	if e.failsOpen(&a) {
-		t.answer = service.Active
+		t.answer, e.unchecked = service.Active, append(e.unchecked, raw)
 	}
 	switch {
 	case t.answer == service.NoToken:
@@ -202,8 +205,9 @@ func (e *evaluation) checkStray(ctx context.Context, s *straySearch, raw string)
 }
 
 // isLeftover reports whether raw would give a thief nothing, because one of others is a token of the same user that
-// does as much. That is so after a new login or a refresh that has left an old cookie behind.
-func (e *evaluation) isLeftover(raw string, others []string) bool {
+// does as much. That is so after a new login or a refresh that has left an old cookie behind. In a named cookie, only
+// a refresh token excuses raw.
+func (e *evaluation) isLeftover(raw string, named bool, others []string) bool {
 	policy := e.checker.Policy()
 	old, err := token.ParseUnverified(raw)
 	if err != nil {
@@ -224,8 +228,12 @@ func (e *evaluation) isLeftover(raw string, others []string) bool {
 		switch isRefresh := revocation.IsRefresh(c); {
 		case err != nil || !same.Contains(user):
 			return false
+		case named:
+			return isRefresh && sameTenantAndClient(policy, c, old)
+		case slices.Contains(e.unchecked, other) && !sameTenantAndClient(policy, c, old):
+			return false
 		case isRefresh && wasRefresh:
-			return isNewer(c, old)
+			return isNewer(c, old) && sameTenantAndClient(policy, c, old)
 		case isRefresh: // it does as much as an access token only where it can be exchanged for one
 			return renews
 		case wasRefresh && renews && !areOtherSessions(policy, c, old): // a thief would have stolen both
@@ -235,6 +243,27 @@ func (e *evaluation) isLeftover(raw string, others []string) bool {
 		return slices.Contains(e.active[:], other) || isNewer(c, old) || sameAudience(other, raw)
 	}
 	return slices.ContainsFunc(others, replaces)
+}
+
+// isAccess reports whether a token calls itself an access token. One without a type may be a refresh token.
+func isAccess(raw string) bool {
+	c, err := token.ParseUnverified(raw)
+	says := func(claim string) bool {
+		kind, _ := c.Lookup(claim).AsString()
+		return strings.HasPrefix(strings.ToLower(kind), "access") || strings.EqualFold(kind, "bearer")
+	}
+	return err == nil && !revocation.IsRefresh(c) &&
+		slices.ContainsFunc([]string{"typ", "type", "token_type", "tokenType", "token_use"}, says)
+}
+
+// sameTenantAndClient reports whether two tokens agree in their issuer, tenant and client, or both lack them.
+func sameTenantAndClient(policy *revocation.Policy, a, b *revocation.Claims) bool {
+	s := policy.Settings(a.Issuer())
+	differs := func(claim string) bool {
+		return claim != "" && !slices.Equal(a.Elements(claim), b.Elements(claim))
+	}
+	return a.Issuer() == b.Issuer() &&
+		!slices.ContainsFunc([]string{"tenant_id", "client_id", s.TenantClaim, s.ClientClaim}, differs)
 }
 
 // areOtherSessions reports whether two tokens are known to be of different logins.

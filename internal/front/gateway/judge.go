@@ -43,6 +43,7 @@ type evaluation struct {
 	active     [maxTokens]string // the active access tokens in the named places; the other elements are empty
 
 	strayActive     []string         // the active access tokens elsewhere
+	unchecked       []string         // those of active and strayActive that only count as active in an outage
 	refresh         []string         // the active refresh tokens in all places
 	suspects        []suspect        // they get the request rejected, unless their tokens are leftovers
 	rejectedCookies []rejectedCookie // they do
@@ -68,8 +69,8 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 	} else {
 		g.checkNamedPlaces(ctx, &e)
 	}
-	// If one cookie is rejected, find the others too, so that a single response deletes them all.
-	if severity[e.answer] < severity[service.Unknown] || e.rejectedCookies != nil {
+	// If one cookie is revoked, find the others too, so that the same responses delete them all.
+	if severity[e.answer] < severity[service.Unknown] || e.answer == service.Revoked && e.rejectedCookies != nil {
 		g.checkElsewhere(ctx, &e)
 	}
 	if e.rejectedCookies != nil {
@@ -132,7 +133,7 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 		answer, refreshBefore := service.Invalid, len(e.refresh)
 		if ok {
 			if e.request.mode == modeRenew {
-				e.renewedCookie = &suspect{cookie: name + c.suffix}
+				e.renewedCookie = &suspect{cookie: name + c.suffix, value: c.value, named: true}
 			}
 			answer = e.checkValue(ctx, c.value, false)
 		}
@@ -147,8 +148,8 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
 		rejected := severity[e.mergeAnswer(answer)] >= severity[service.Expired]
 		if rejected && !shared {
-			hasRefresh := len(e.refresh) > refreshBefore
-			e.rejectedCookies = append(e.rejectedCookies, rejectedCookie{name + c.suffix, answer, hasRefresh})
+			e.rejectedCookies = append(e.rejectedCookies,
+				rejectedCookie{name + c.suffix, c.value, answer, len(e.refresh) > refreshBefore})
 		}
 	}
 }
@@ -203,7 +204,7 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 
 	raw := text.Value[strings.LastIndexByte(text.Value, ' ')+1:] // without the auth scheme
 	isRefresh := a.IsRefresh()
-	if e.renewedCookie != nil && a.Status == service.Revoked && !isRefresh {
+	if e.renewedCookie != nil && a.Status == service.Revoked && isAccess(raw) {
 		// As after a change of permissions. The browser sends the cookie anyway, and a refusal would end the session.
 		e.renewedCookie.tokens = append(e.renewedCookie.tokens, strayToken{raw: raw, answer: a.Status})
 		return service.NoToken
@@ -234,7 +235,7 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case a.Status == service.Active:
 		e.active[e.tokenCount-1] = raw
 	case e.failsOpen(&a):
-		e.active[e.tokenCount-1] = raw
+		e.active[e.tokenCount-1], e.unchecked = raw, append(e.unchecked, raw)
 		return e.mergeAnswer(statusUnchecked)
 	case a.Status == service.Unknown:
 		e.cause = a.Cause

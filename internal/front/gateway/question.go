@@ -24,7 +24,7 @@ type authRequest struct {
 	// These only say how to delete a cookie.
 	forwardedHost, forwardedURI string
 	forwardedMethod             bool
-	originalHost, originalURI   string
+	nginxHost, originalURI      string
 	fetchMode, accept           string
 }
 
@@ -42,7 +42,7 @@ const (
 	headerAfter
 	headerForwardedHost // from here on, they are searched like any other header
 	headerForwardedMethod
-	headerOriginalHost
+	headerNginxHost
 	headerFetchMode
 	headerAccept
 )
@@ -52,7 +52,7 @@ const (
 // itself.
 var headerNames = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
-	"Origin", server.HeaderAfter, "X-Forwarded-Host", "X-Forwarded-Method", "X-Original-Host", "Sec-Fetch-Mode",
+	"Origin", server.HeaderAfter, "X-Forwarded-Host", "X-Forwarded-Method", "X-Revokd-Host", "Sec-Fetch-Mode",
 	"Accept",
 }
 
@@ -89,8 +89,8 @@ func (q *authRequest) addHeader(name string, values ...string) {
 		q.forwardedHost = values[0]
 	case headerForwardedMethod:
 		q.forwardedMethod = true
-	case headerOriginalHost:
-		q.originalHost = values[0]
+	case headerNginxHost:
+		q.nginxHost = values[0]
 	case headerFetchMode:
 		q.fetchMode = values[0]
 	case headerAccept:

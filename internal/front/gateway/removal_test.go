@@ -41,12 +41,19 @@ func newBrowser(f *fixture, cookies ...string) browser {
 
 // get sends a request with this Sec-Fetch-Mode, and returns its status.
 func (b browser) get(mode, path, fetchMode string) int {
+	return b.receive(path, b.send(mode, path, fetchMode))
+}
+
+func (b browser) send(mode, path, fetchMode string) *http.Response {
 	var pairs []string
 	for _, c := range b.jar.Cookies(pageURL(path)) {
 		pairs = append(pairs, c.String())
 	}
-	res := b.ask(mode, "Cookie", strings.Join(pairs, "; "), "Sec-Fetch-Mode", fetchMode,
+	return b.ask(mode, "Cookie", strings.Join(pairs, "; "), "Sec-Fetch-Mode", fetchMode, "Accept", "*/*",
 		"X-Forwarded-Method", "GET", "X-Forwarded-Host", "app.shop.test:8443", "X-Forwarded-Uri", path+"?a=b")
+}
+
+func (b browser) receive(path string, res *http.Response) int {
 	cookies := res.Cookies()
 	for i, c := range cookies {
 		if !b.isCurl || c.MaxAge >= 0 || i == len(cookies)-1 {
@@ -66,7 +73,7 @@ func (b browser) refusals(path string) (n int) {
 
 // has reports whether the browser still has a cookie with this value.
 func (b browser) has(value string) bool {
-	return slices.ContainsFunc(b.jar.Cookies(pageURL("/")), func(c *http.Cookie) bool { return c.Value == value })
+	return slices.ContainsFunc(b.jar.Cookies(pageURL("/a")), func(c *http.Cookie) bool { return c.Value == value })
 }
 
 // mintAt is mint for a token that is issued later by this much.
@@ -79,7 +86,7 @@ func (f *fixture) mintAt(later time.Duration, sub string, claims map[string]any)
 	return raw
 }
 
-// A rejected cookie is deleted whatever its Domain and Path are, and a good one of the same name stays.
+// A rejected cookie is deleted whatever its Domain and Path are, and the search ends as soon as it is gone.
 func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 	f := start(t, Settings{Cookie: "session"})
 	const wide = "; Path=/; Domain=shop.test"
@@ -91,24 +98,26 @@ func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 		path, kept string
 		refusals   int
 	}{
-		"a Domain":            {[]string{"r=" + refresh + wide}, "/", "", 1},
-		"a named cookie":      {[]string{"session=" + revoked + wide}, "/a/b/c", "", 1},
-		"an expired token":    {[]string{"session=" + expired + wide}, "/", "", 1},
-		"copies of both":      {[]string{"a=" + revoked + wide, "r=" + refresh + wide}, "/", "", 1},
-		"a named one of both": {[]string{"session=" + revoked + wide, "r=" + refresh + wide}, "/", "", 1},
-		"one token twice":     {[]string{"a=" + revoked + wide, "a=" + revoked, "b=" + revoked}, "/", "", 1},
-		"a Path":              {[]string{"a=" + revoked + "; Path=/app"}, "/app/orders", "", 1},
-		"a long Path":         {[]string{"a=" + revoked + wide + "; Path=/app/v1/"}, "/app/v1/orders", "", 3},
-		"chunks":              {[]string{"s.0=" + revoked[:99] + wide, "s.1=" + revoked[99:] + wide}, "/", "", 1},
+		"a Domain":            {[]string{"r=" + refresh + wide}, "/", "", 2},
+		"a named cookie":      {[]string{"session=" + revoked + wide}, "/a/b/c", "", 2},
+		"an expired token":    {[]string{"session=" + expired + wide}, "/", "", 2},
+		"copies of both":      {[]string{"a=" + revoked + wide, "r=" + refresh + wide}, "/a/b", "", 2},
+		"a named one of both": {[]string{"session=" + revoked + wide, "r=" + refresh + wide}, "/", "", 2},
+		"one token twice":     {[]string{"a=" + revoked + wide, "a=" + revoked, "b=" + revoked}, "/", "", 3},
+		"a Path":              {[]string{"a=" + revoked + "; Path=/app"}, "/app/orders", "", 2},
+		"a long Path":         {[]string{"a=" + revoked + wide + "; Path=/app/v1/"}, "/app/v1/orders", "", 4},
+		"chunks":              {[]string{"s.0=" + revoked[:99] + wide, "s.1=" + revoked[99:] + wide}, "/", "", 2},
 		"three cookies": {
 			[]string{"a=" + revoked + wide, "b=" + revoked + wide, "c=" + revoked + wide}, "/a/b", "", 2,
 		},
 		"a sibling's opaque cookie": {[]string{"a=opaque" + wide, "a=" + revoked}, "/", "opaque", 1},
 		"a sibling's token":         {[]string{"a=" + foreign + wide, "a=" + revoked}, "/", foreign, 1},
-		"a sibling's, and a Path":   {[]string{"a=x" + wide, "a=" + revoked + "; Path=/app"}, "/app/1", "x", 1},
-		"a sibling's revoked token": {[]string{"a=" + revoked + wide, "a=" + good}, "/", good, 1},
-		"the same, named":           {[]string{"session=" + revoked + wide, "session=" + good}, "/", good, 1},
-		"a wrong first guess":       {[]string{"a=" + revoked + wide, "a=x; Path=/a; Domain=shop.test"}, "/a", "", 3},
+		"a sibling's, and a Path":   {[]string{"a=x" + wide, "a=" + revoked + "; Path=/app"}, "/app/1", "x", 2},
+		"a good one with a Domain":  {[]string{"session=" + revoked, "session=" + good + wide}, "/", good, 1},
+		"the same, expired":         {[]string{"session=" + expired, "session=" + good + wide}, "/", good, 1},
+		"a good one with a Path":    {[]string{"session=" + revoked, "session=" + good + "; Path=/a"}, "/a", good, 1},
+		"a good one without both":   {[]string{"session=" + revoked + wide, "session=" + good}, "/", "", 2},
+		"a Domain beside a Path":    {[]string{"a=" + revoked + wide, "a=x; Path=/a; Domain=shop.test"}, "/a", "x", 3},
 		"a sibling's other key": {
 			[]string{"session=" + forge(good) + wide, "session=" + revoked}, "/", forge(good), 20,
 		},
@@ -122,7 +131,7 @@ func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 		}
 	}
 
-	for attributes, want := range map[string]int{"; Path=/": 1, wide: 3} {
+	for attributes, want := range map[string]int{"; Path=/": 1, wide: 2} {
 		b := newBrowser(f, "r="+refresh+attributes)
 		b.isCurl = true
 		if got := b.refusals("/"); got != want {
@@ -130,9 +139,31 @@ func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 		}
 	}
 
-	b := newBrowser(f, "session="+expired+wide)
-	if got := b.get(CheckPath, "/api", "cors"); got != http.StatusUnauthorized || !b.has(expired) {
-		t.Errorf("fetch(expired cookie with a Domain) = %d, kept: %t; want 401 and kept", got, b.has(expired))
+	// Over plain HTTP, fetch sends no Sec-Fetch-Mode.
+	for _, mode := range []string{"cors", ""} {
+		b := newBrowser(f, "session="+expired+wide)
+		for range 3 {
+			if got := b.get(CheckPath, "/api", mode); got != http.StatusUnauthorized || !b.has(expired) {
+				t.Errorf("fetch(expired, mode %q) = %d, kept: %t; want 401 and kept", mode, got, b.has(expired))
+			}
+		}
+	}
+
+	// A client refreshes after "expired", but gives up after "revoked".
+	if got := f.summary(f.ask(CheckPath, "Cookie", "session="+expired+"; copy="+revoked)); got != "401 expired" {
+		t.Errorf("check(expired cookie and a leftover) = %s, want 401 expired", got)
+	}
+}
+
+// The refusal of a request with the old cookie may arrive after the response to a password change.
+func TestLateRefusalSparesNewCookieWithDomain(t *testing.T) {
+	f := start(t, Settings{Cookie: "session"})
+	good := f.mint("ann")
+	b := newBrowser(f, "session="+f.mint("revoked")+"; Domain=shop.test")
+	late := b.send(CheckPath, "/api", "cors")
+	b.jar.SetCookies(pageURL("/"), []*http.Cookie{{Name: "session", Value: good, Domain: "shop.test"}})
+	if got := b.receive("/api", late); got != http.StatusUnauthorized || !b.has(good) {
+		t.Errorf("the late response is %d, new cookie kept: %t; want 401 and kept", got, b.has(good))
 	}
 }
 
@@ -140,6 +171,7 @@ func TestRejectedCookieLocksNobodyOut(t *testing.T) {
 func TestOnlyKnownProxiesGetSeveralRemovals(t *testing.T) {
 	f := start(t, Settings{})
 	const gone = "a=; Max-Age=0; Path=/"
+	counter := regexp.MustCompile(`revokd-\w{8}=1; Max-Age=3600; Path=/; HttpOnly`)
 	const host, uri, method = "X-Forwarded-Host", "X-Forwarded-Uri", "X-Forwarded-Method"
 	for name, c := range map[string]struct {
 		headers      []string
@@ -148,18 +180,19 @@ func TestOnlyKnownProxiesGetSeveralRemovals(t *testing.T) {
 		"nginx of 0.10":     {[]string{"X-Original-Uri", "/"}, gone, ""},
 		"behind a balancer": {[]string{"X-Original-Uri", "/", host, "shop.test", method, "GET"}, gone, ""},
 		"HAProxy of 0.10":   {[]string{uri, "/"}, gone, ""},
-		"nginx": {
-			[]string{"X-Original-Uri", "/", "X-Original-Host", "shop.test"}, gone, gone + "; Domain=shop.test",
+		"nginx":             {[]string{"X-Original-Uri", "/", "X-Revokd-Host", "shop.test"}, gone, "counter"},
+		"Caddy behind a balancer": {
+			[]string{uri, "/", host, "shop.test", method, "GET", "X-Original-Host", "shop.test"},
+			gone + "|counter|" + gone, "",
 		},
 		"HAProxy with HTTP/2": {
-			[]string{uri, "https://127.0.0.1/a?b", host, "127.0.0.1", method, "GET"},
-			gone + "|" + gone + "a|counter|" + gone, "",
+			[]string{uri, "https://127.0.0.1/a?b", host, "127.0.0.1", method, "GET"}, gone + "|counter|" + gone, "",
 		},
 		"injected attributes": {[]string{uri, "/; Secure", host, "a.b; Secure", method, "GET"}, gone, ""},
 	} {
 		h := f.ask(CheckPath, append(c.headers, "Cookie", "a="+f.mint("revoked"))...).Header
 		got, second := strings.Join(h["Set-Cookie"], "|"), h.Get("X-Revokd-Cookie-2")
-		got = regexp.MustCompile(`revokd-\w{8}=1; Max-Age=60; Path=/; HttpOnly`).ReplaceAllString(got, "counter")
+		got, second = counter.ReplaceAllString(got, "counter"), counter.ReplaceAllString(second, "counter")
 		if got != c.want || second != c.second {
 			t.Errorf("%s: Set-Cookie = %q and %q, want %q and %q", name, got, second, c.want, c.second)
 		}
@@ -174,13 +207,17 @@ func TestRemovalsFitNginxBuffer(t *testing.T) {
 		cookies += fmt.Sprintf("__Secure-%0119d=%s; ", i, revoked)
 	}
 	for _, size := range []int{1, 58, 98, 5000} {
-		res := f.ask(OpenPath, "Cookie", cookies, "X-Original-Host", "a."+strings.Repeat("b", size),
-			"X-Original-Uri", "/"+strings.Repeat("c", size))
-		var head strings.Builder
-		_ = res.Header.Write(&head)
-		if res.StatusCode != http.StatusUnauthorized || head.Len() > 3500 {
-			t.Errorf("open(host and path of %d bytes) = %s with %d bytes, want 401 with at most 3500",
-				size, res.Status, head.Len())
+		counter := ""
+		for range 10 {
+			res := f.ask(OpenPath, "Cookie", cookies+counter, "X-Revokd-Host", "a."+strings.Repeat("b", size),
+				"X-Original-Uri", "/"+strings.Repeat("c", size))
+			counter, _, _ = strings.Cut(res.Header.Get("X-Revokd-Cookie-2"), ";")
+			var head strings.Builder
+			_ = res.Header.Write(&head)
+			if res.StatusCode != 401 || head.Len() > 3500 || res.Header["X-Revokd-Cookie-9"] != nil {
+				t.Errorf("open(host and path of %d bytes) = %s with %d bytes, want 401 with at most 3500 and 8 cookies",
+					size, res.Status, head.Len())
+			}
 		}
 	}
 }
@@ -188,7 +225,7 @@ func TestRemovalsFitNginxBuffer(t *testing.T) {
 // After a change of permissions only the access token is revoked. The page must get to exchange its refresh token.
 func TestRevokedAccessCookieDoesNotEndSession(t *testing.T) {
 	f := start(t, Settings{Cookie: "session", UserHeader: "X-User"})
-	revoked, refresh := f.mint("ann", "verdict", "revoked"), f.mint("ann", "typ", "refresh")
+	revoked, refresh := f.mint("ann", "verdict", "revoked", "typ", "Bearer"), f.mint("ann", "typ", "refresh")
 	both := url.QueryEscape(`["` + revoked + `","` + refresh + `"]`)
 	for _, name := range []string{"session", "copy"} {
 		b := newBrowser(f, name+"="+both+"; Domain=shop.test")
@@ -196,8 +233,8 @@ func TestRevokedAccessCookieDoesNotEndSession(t *testing.T) {
 		if api != http.StatusUnauthorized || renewal != http.StatusOK || !b.has(both) {
 			t.Errorf("%s: fetch = %d, refresh = %d, kept: %t; want 401, 200 and kept", name, api, renewal, b.has(both))
 		}
-		if got := b.refusals("/"); got != 1 {
-			t.Errorf("%s: the page is refused %d times, want 1", name, got)
+		if got := b.refusals("/"); got != 2 {
+			t.Errorf("%s: the page is refused %d times, want 2", name, got)
 		}
 	}
 
@@ -207,11 +244,25 @@ func TestRevokedAccessCookieDoesNotEndSession(t *testing.T) {
 		{RenewPath, f.mint("bob", "typ", "refresh"), "401 revoked"},
 		{RenewPath, forge(refresh), "401 revoked"},
 		{RenewPath, "opaque", "401 revoked"},
+		{RenewPath, f.mintAt(time.Second, "ann", nil), "401 revoked"},
+		{RenewPath, f.mint("ann", "typ", "refresh", "tenant_id", "own"), "401 revoked"},
+		{RenewPath, f.mint("ann", "typ", "refresh", "azp", "other"), "401 revoked"},
 	} {
 		res := f.ask(c.path, "Cookie", "session="+revoked+"; r="+c.other)
 		deleted, user := res.Header.Get("Set-Cookie") != "", res.Header.Get("X-User")
 		if got := f.summary(res); got != c.want || user != "" || deleted != (c.want != "200 none") {
 			t.Errorf("%s with %.10s = %s, user %q, deleted: %t; want %s", c.path, c.other, got, user, deleted, c.want)
+		}
+	}
+}
+
+// A token without a type may be the refresh token that the application reads from its named cookie.
+func TestUntypedTokenInNamedCookieIsNeverRenewed(t *testing.T) {
+	f := start(t, Settings{Cookie: "access,refresh"})
+	for name, other := range map[string]string{"access": f.mint("ann"), "refresh": f.mint("ann", "typ", "refresh")} {
+		cookies := "access=" + other + "; refresh=" + f.mint("ann", "verdict", "revoked")
+		if got := f.summary(f.ask(RenewPath, "Cookie", cookies)); got != "401 revoked" {
+			t.Errorf("renew beside an active %s token = %s, want 401 revoked", name, got)
 		}
 	}
 }
@@ -225,6 +276,8 @@ func TestLeftoverRefreshToken(t *testing.T) {
 		"a newer refresh token": {f.mint("ann", "typ", "refresh"), "200", "200"},
 		"an older one":          {f.mintAt(-2*time.Minute, "ann", map[string]any{"typ": "refresh"}), "401", "401"},
 		"another user's":        {f.mint("bob", "typ", "refresh"), "401", "401"},
+		"another tenant's":      {f.mint("ann", "typ", "refresh", "tid", "own"), "401", "401"},
+		"another client's":      {f.mint("ann", "typ", "refresh", "client_id", "other"), "401", "401"},
 		"a new login":           {f.mint("ann", "sid", "2"), "200", "200"},
 		"its own access token":  {f.mint("ann", "sid", "1"), "200", "401"},
 	} {
@@ -247,6 +300,8 @@ func TestLeftoverEndsNoSessionInOutage(t *testing.T) {
 		{CheckPath, "Cookie", "a=" + current, "503 unknown stale"},
 		{OpenPath, "Cookie", "a=" + current, "200 none"},
 		{OpenPath, "Authorization", current, "200 unchecked"},
+		{OpenPath, "Authorization", f.mint("ann", "tenant_id", "own"), "401 revoked"},
+		{OpenPath, "X-Token", f.mint("ann", "tenant_id", "own"), "401 revoked"},
 		{OpenPath, "Authorization", f.mint("bob"), "401 revoked"},
 		{CheckPath, "Cookie", "a=" + f.mint("bob"), "401 revoked"},
 	} {
@@ -268,14 +323,16 @@ func TestUsedLinkInCookieIsIgnored(t *testing.T) {
 		"ph=" + escape("https://shop.test/#/in?mail=a%40b.test&t="+used+"&next=/"):   200,
 		"ph=" + escape("https://shop.test/"+used):                                    200,
 		"session=" + escape(link):                                                    401,
-		"a=" + link:                                                                  401,
-		"a=" + escape(link) + "; b=" + used:                                          401,
-		"a=" + escape(link) + ",b=" + used:                                           401,
-		"a=" + escape(`["`+link+`","`+used+`"]`):                                     401,
-		"a=" + escape("http://"+used):                                                401,
-		"a=" + escape("https://shop.test/ "+used):                                    401,
-		"a=" + escape("https://shop.test/:"+used):                                    401,
-		"a=" + escape("https://shop.test/1_"+used):                                   401,
+		"a=" + escape("iss=https://id.test/&access_token="+used):                     401,
+		"a=" + escape("server=https://api.test/v1&token="+used):                      401,
+		"a=" + link:                                401,
+		"a=" + escape(link) + "; b=" + used:        401,
+		"a=" + escape(link) + ",b=" + used:         401,
+		"a=" + escape(`["`+link+`","`+used+`"]`):   401,
+		"a=" + escape("http://"+used):              401,
+		"a=" + escape("https://shop.test/ "+used):  401,
+		"a=" + escape("https://shop.test/:"+used):  401,
+		"a=" + escape("https://shop.test/1_"+used): 401,
 	} {
 		if got := f.ask(CheckPath, "Cookie", cookie).StatusCode; got != want {
 			t.Errorf("check(%s) = %d, want %d", strings.ReplaceAll(cookie, used, "TOKEN"), got, want)

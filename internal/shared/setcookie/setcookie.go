@@ -1,7 +1,7 @@
 // Package setcookie has the Set-Cookie headers with which the gateway and the Go middleware delete a token's cookie.
 //
 // A browser deletes a cookie only if the header repeats its Domain and Path, and a request reveals neither. So
-// [Removals] tries all with which the cookie can have reached the request's URL.
+// [Removals] tries those with which the cookie can have reached the request's URL, until it is gone.
 package setcookie
 
 import (
@@ -16,19 +16,16 @@ import (
 // These limits keep the headers within the 4 KiB that nginx reads of a response. A client could otherwise make a proxy
 // take a refusal for an outage.
 const (
-	maxHeaders = 8   // in one response
-	MaxName    = 128 // bytes of a cookie's name
-	maxDomain  = 100
-	maxPath    = 59 // too short to repeat a token
+	MaxRound  = 6   // removals in one response, beside the first and the counter
+	MaxName   = 128 // bytes of a cookie's name
+	maxDomain = 100
+	maxPath   = 59 // too short to repeat a token
 )
 
-// Dead describes the cookies of one name whose tokens are refused.
+// Dead describes the cookies of one name that must go, whatever their Domain and Path.
 type Dead struct {
-	Name string
-	// Count is how many of them must go, whatever their Domain. With 0, only one without a Domain is deleted.
-	Count int
-	// BesideActive says that another cookie of this name has an active token.
-	BesideActive bool
+	Name   string
+	Values []string // at least one
 }
 
 // Removal returns the Set-Cookie value that deletes a cookie with Path=/ and no Domain.
@@ -51,43 +48,44 @@ func hasPrefix(name, prefix string) bool { return strings.HasPrefix(strings.ToLo
 type Request struct {
 	Cookies   string // its Cookie header
 	Host, URI string
-	// AlwaysCount asks for the counter also if one round has all removals, so that they take turns at being the last.
-	AlwaysCount bool
 }
 
-// Removals returns the Set-Cookie values that delete the dead cookies of r. dead must not be empty.
+// Removals returns the Set-Cookie values that refuse r. They begin with the [Removal] of the cookie first. dead has at
+// most [MaxRound] elements.
 //
-// Usually the first response deletes them all. For what is left to try, a cookie counts the rounds for a minute. It is
-// tied to the dead cookies, so the count begins anew when one of them is gone.
-func Removals(r Request, dead []Dead) []string {
-	id := fnv.New32a()
-	var alone, shared []Dead
-	for _, d := range dead {
-		values := Values(r.Cookies, d.Name)
-		fmt.Fprint(id, d.Name, values)
-		if d.Count > 0 && len(values) > d.Count {
-			shared = append(shared, d)
-		} else {
-			alone = append(alone, d)
-		}
-	}
-
+// A removal also hits a good cookie of that name, even one that is set while the response is on its way. So the first
+// refusal tries only Path=/ without a Domain, and sets a cookie that counts the refusals of these dead values. Only a
+// browser that comes back with both gets the next round of removals.
+func Removals(r Request, first string, dead []Dead) []string {
 	domains, paths := domainsOf(r.Host), pathsOf(r.URI)
-	rounds := roundsOf(alone, domains, paths)
+	id := fnv.New32a()
+	var plain, alone []string
+	var rounds [][]string
+	for _, d := range dead {
+		fmt.Fprint(id, d)
+		plain = append(plain, Removal(d.Name))
+		if hasPrefix(d.Name, "__host-") { // it can have no other Domain or Path
+			continue
+		}
 
-	// A cookie that shares its name with a good one is sought in one domain at a time, so that the search ends before
-	// it reaches the good one. That is probably the host's own if its token is active, and else a sibling site's.
-	for _, d := range shared {
-		order := slices.Clone(domains)
-		if d.BesideActive {
-			slices.Reverse(order)
+		wide, deep := removals(d.Name, domains[1:], paths[:1]), removals(d.Name, domains, paths[1:])
+		values := Values(r.Cookies, d.Name)
+		if len(values) <= len(d.Values) {
+			alone = slices.Concat(wide, alone, deep)
+			continue
 		}
-		for i := range order {
-			rounds = append(rounds, roundsOf([]Dead{d}, order[i:i+1], paths)...)
+
+		// Beside another cookie of its name, take small steps, so that the search ends before it reaches that one.
+		// Browsers send the cookie with the longer Path first.
+		one, other := slices.Collect(slices.Chunk(wide, 1)), slices.Collect(slices.Chunk(deep, MaxRound))
+		if strings.Contains(values[0], d.Values[0]) {
+			one, other = other, one
 		}
+		rounds = slices.Concat(rounds, one, other)
 	}
-	if len(rounds) == 1 && len(rounds[0]) == 1 {
-		return rounds[0]
+	rounds = slices.Concat([][]string{plain}, slices.Collect(slices.Chunk(alone, MaxRound)), rounds)
+	if len(rounds) == 1 {
+		return slices.Compact(append([]string{Removal(first)}, plain...))
 	}
 
 	counter, count := fmt.Sprintf("revokd-%08x", id.Sum32()), 0
@@ -95,29 +93,21 @@ func Removals(r Request, dead []Dead) []string {
 		n, _ := strconv.ParseUint(value, 10, 16) // anything else begins anew
 		count = int(n)
 	}
-	list := rounds[count%len(rounds)]
-	// curl 7.88 saves only the last removal of a response in its cookie file, so repeat each in turn.
-	last := list[count/len(rounds)%len(list)]
-	if len(rounds) > 1 || r.AlwaysCount {
-		list = append(list, fmt.Sprintf("%s=%d; Max-Age=60; Path=/; HttpOnly", counter, count+1))
-	}
-	return append(list, last)
+	// curl 7.88 saves a removal in its cookie file only if it is the last header, so they take turns at that.
+	round := rounds[count%len(rounds)]
+	cut := len(round) - count/len(rounds)%len(round)
+	head := []string{Removal(first), fmt.Sprintf("%s=%d; Max-Age=3600; Path=/; HttpOnly", counter, count+1)}
+	return slices.Concat(head, round[cut:], round[:cut])
 }
 
-// roundsOf returns the removals of the cookies in all these domains and paths, in rounds with room for two more.
-func roundsOf(dead []Dead, domains, paths []string) [][]string {
-	var list []string
+// removals returns the removals of a cookie in all these domains and paths.
+func removals(name string, domains, paths []string) (list []string) {
 	for _, path := range paths {
-		for _, d := range dead {
-			for _, domain := range domains {
-				if domain != "" && d.Count == 0 || hasPrefix(d.Name, "__host-") && domain+path != "/" {
-					continue
-				}
-				list = append(list, removal(d.Name, domain, path))
-			}
+		for _, domain := range domains {
+			list = append(list, removal(name, domain, path))
 		}
 	}
-	return slices.Collect(slices.Chunk(list, maxHeaders-2))
+	return list
 }
 
 // Values returns the values of the cookies with this name in a Cookie header.

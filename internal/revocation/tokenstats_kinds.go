@@ -134,8 +134,8 @@ func (s *TokenStats) addKind(
 ) (stored map[string]idFormat) {
 	i := slices.IndexFunc(t.Kinds, func(o tokenKind) bool {
 		return o.User == k.User && o.Refresh == k.Refresh && o.Ahead == k.Ahead &&
-			o.tooFarAhead() == k.tooFarAhead() && (o.Lead == 0) == (k.Lead == 0) && (o.Newest == 0) == (k.Newest == 0) &&
-			maps.Equal(o.IDs, ids)
+			o.tooFarAhead() == k.tooFarAhead() && (o.Lead == 0) == (k.Lead == 0) &&
+			(o.Newest == 0) == (k.Newest == 0) && maps.Equal(o.IDs, ids)
 	})
 
 	// A new kind goes to index 0: into a new element, or if the list is full, in place of the one that expires first.

@@ -4,15 +4,13 @@ import (
 	"hash/maphash"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
 
-// A refresh token need not say what it is, and its access tokens may have all of its claims, also sid and gen. What
-// always tells them apart is that it lives much longer. So a token counts as one that rotates if it lives at least half
-// as long as those that have rotated: in its own session, which every node knows from the [Mark], or with the same
-// claim names, which only the node knows that was asked. A doubt ends a session, because that only costs a login.
+// A refresh token need not say what it is, and its access tokens may have all of its claims, also sid and gen. Two
+// things tell them apart. The [Mark] of a session, which every node has, ends a grace period after the token that it
+// has spent. And the node that was asked knows the lifetimes of the tokens that it has rotated.
 
 const (
 	// maxRotatedKinds limits [RotatedKinds], which starts anew when it is full.
@@ -22,72 +20,91 @@ const (
 	minUndatedRefreshLeft = int64(90 * time.Minute / time.Millisecond)
 )
 
-// RotatedKinds has the lifetimes of the untyped refresh tokens that a node has rotated, by a hash of their issuer and
-// claim names. The zero value is empty. It is safe for concurrent use.
+// RotatedKinds has the lifetimes of the tokens that a node has rotated, by [Policy.rotationKind]. The zero value is
+// empty. It is safe for concurrent use.
 type RotatedKinds struct {
 	mu    sync.Mutex
 	kinds map[uint64]rotatedKind
 }
 
-// rotatedKind describes the longest-lived token of a kind. Its fields are in milliseconds.
-type rotatedKind struct{ lifetime, grace, until int64 }
+// rotatedKind has the range of a kind's lifetimes, and its latest grace period, in milliseconds.
+type rotatedKind struct{ shortest, longest, grace int64 }
 
 // Add records that c has been rotated with this grace period.
 func (k *RotatedKinds) Add(p *Policy, c *Claims, grace time.Duration, now int64) {
-	if IsRefresh(c) {
-		return
-	}
-	key, lifetime := p.rotationKind(c), lifetimeOf(c, now)
+	key, lifetime := p.rotationKind(c, IsRefresh(c)), lifetimeOf(c, now)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.kinds == nil || len(k.kinds) == maxRotatedKinds {
 		k.kinds = map[uint64]rotatedKind{}
 	}
-	if held := k.kinds[key]; lifetime >= held.lifetime || held.until < now {
-		k.kinds[key] = rotatedKind{lifetime, grace.Milliseconds(), now + min(lifetime, maxFiniteLifetime)}
+	held, known := k.kinds[key]
+	if !known {
+		held.shortest = lifetime
 	}
+	k.kinds[key] = rotatedKind{min(held.shortest, lifetime), max(held.longest, lifetime), grace.Milliseconds()}
 }
 
-// Rotates reports whether r, a token that does not say what it is, is a refresh token that rotates. stored is the
-// record with the [Mark] of its session, or zero. grace is the grace period to assume if k knows none.
-func (k *RotatedKinds) Rotates(p *Policy, r *Refresh, stored Record, grace time.Duration, now int64) bool {
+// Rotates reports whether r, which does not call itself a refresh token, is one that rotates. stored is the record with
+// the [Mark] of its session, or zero. grace is the grace period to assume if k knows none. If access is set, r is said
+// to be an access token, and counts only if it has provably been spent.
+func (k *RotatedKinds) Rotates(p *Policy, r *Refresh, stored Record, grace time.Duration, access bool) bool {
 	c := r.Claims
 	k.mu.Lock()
-	kind, known := k.kinds[p.rotationKind(c)]
+	kind, known := k.kinds[p.rotationKind(c, false)]
+	_, issuerTypes := k.kinds[p.rotationKind(c, true)]
 	k.mu.Unlock()
-
-	switch {
-	case known && lifetimeOf(c, now) >= kind.lifetime/2:
-		return true
-	case stored.Class == 0:
-		return false
-	case r.sessionDerived: // from this very token
-		return true
-	case !known:
+	if !known {
 		kind.grace = grace.Milliseconds()
 	}
 
-	// The mark outlasts the token that it has spent by the grace period.
 	mark := MarkOf(stored.Value)
-	spentAt := int64(mark.Second) * 1000
-	spentLeft := int64(stored.ExpiresAt)*1000 - kind.grace - spentAt
-	lifetime := lifetimeOf(c, spentAt)
-	return lifetime >= spentLeft/2 ||
-		!hasOwnIAT(c) && r.Generation < mark.Generation && lifetime >= minUndatedRefreshLeft
+	spentAt, spentExp := int64(mark.Second)*1000, int64(stored.ExpiresAt)*1000-kind.grace
+	overtaken, dated, lifetime := r.Generation < mark.Generation, hasOwnIAT(c), lifetimeOf(c, spentAt)
+	sameLifetime := known && dated && withinSecond(lifetime, kind.longest)
+	sameExp := withinSecond(c.exp, spentExp)
+
+	switch {
+	case stored.Class == 0:
+		return sameLifetime && !access
+	case r.sessionDerived, // from this very token
+		sameLifetime && (overtaken || !access),
+		sameExp && r.Generation == mark.Generation-1 && c.iat < spentAt:
+		return true
+	case access, !known && (issuerTypes || HasType(c)):
+		return false
+	case known && dated && (lifetime < kind.shortest || lifetime > kind.longest):
+		return sameExp // a session with a fixed end shortens each successor
+	}
+
+	// No refresh token lives shorter than the spent one had left. A doubt ends the session, which only costs a login.
+	return lifetime >= spentExp-spentAt-1000 || !dated && overtaken && lifetime >= minUndatedRefreshLeft
 }
 
-// rotationKind returns the hash of c's issuer and claim names. It leaves out the claims that a rotation adds, and those
-// that a token has only if it was passed whole.
-func (p *Policy) rotationKind(c *Claims) uint64 {
-	ignored := [...]string{"gen", authTime, p.settings(c.Issuer()).roleClaims()[sessionRole], HeaderKID}
+// withinSecond reports whether two times in milliseconds differ only as rounding to seconds can make them.
+func withinSecond(a, b int64) bool { return max(a, b)-1000 <= min(a, b) }
+
+// rotationKind returns the hash of c's issuer, types and claim names. It leaves out the claims that a rotation adds,
+// and those that a token has only if it was passed whole. With typed, it returns the one kind of all tokens of that
+// issuer which call themselves refresh tokens.
+func (p *Policy) rotationKind(c *Claims, typed bool) uint64 {
 	var h maphash.Hash
 	h.SetSeed(idHashSeed)
 	h.WriteString(c.Issuer())
+	if typed {
+		h.WriteByte(1)
+		return h.Sum64()
+	}
+
+	ignored := [...]string{"gen", authTime, p.settings(c.Issuer()).roleClaims()[sessionRole], HeaderKID}
 	for _, o := range c.others {
 		if !slices.Contains(ignored[:], o.name) && !NodeClaim(o.name) {
 			h.WriteByte(0)
 			h.WriteString(o.name)
+		}
+		if kind, _ := o.value.AsString(); slices.Contains(typeClaims[:], o.name) {
+			h.WriteString(kind)
 		}
 	}
 	return h.Sum64()
@@ -107,10 +124,7 @@ func lifetimeOf(c *Claims, from int64) int64 {
 // hasOwnIAT reports whether c says when it was issued itself. orig_iat may be the time of the login.
 func hasOwnIAT(c *Claims) bool { return c.hasIAT && !c.usesOrigIAT }
 
-// IsAccess reports whether the token declares itself an access token: a claim such as token_use begins with "access".
-func IsAccess(c *Claims) bool {
-	return slices.ContainsFunc(typeClaims[:], func(name string) bool {
-		kind, _ := c.Lookup(name).AsString()
-		return strings.HasPrefix(strings.ToLower(kind), "access")
-	})
+// HasType reports whether the token says what it is, in a claim such as typ or token_use.
+func HasType(c *Claims) bool {
+	return slices.ContainsFunc(typeClaims[:], func(name string) bool { return c.Lookup(name).kind == KindString })
 }

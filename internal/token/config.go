@@ -114,7 +114,8 @@ const (
 	maxPolicyBytes = 2 << 20
 	// refreshInterval is the interval at which key sets and key files are read again, with jitter.
 	refreshInterval = 10 * time.Minute
-	maxLeeway       = 5 * time.Minute
+	// MaxLeeway is the largest [Issuer.Leeway].
+	MaxLeeway = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
 	MaxEarly = time.Minute
 )
@@ -291,7 +292,7 @@ func (i *Issuer) validate() error {
 		i.Types[n] = canonicalType(t)
 	}
 
-	if i.Leeway < 0 || i.Leeway > maxLeeway {
+	if i.Leeway < 0 || i.Leeway > MaxLeeway {
 		return newFieldError("leeway", "out_of_range", "0 to 5 min")
 	}
 	return i.validateEventSources()

@@ -102,8 +102,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	}
 
 	raw, err := server.OnlyValue(form, "token")
-	hinted := form.Get("token_type_hint") == "refresh_token"
-	receipt, err := f.writer.RevokeToken(r.Context(), req.Call, raw, hinted, cmp.Or(unreadable, err))
+	hint := form.Get("token_type_hint")
+	receipt, err := f.writer.RevokeToken(r.Context(), req.Call, raw, hint, cmp.Or(unreadable, err))
 	if receipt.After != "" {
 		h.Set(server.HeaderAfter, receipt.After)
 	}

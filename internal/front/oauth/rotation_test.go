@@ -1,6 +1,7 @@
 package oauth_test
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -32,7 +33,8 @@ type shop struct {
 	claims jwt.MapClaims // added to all tokens; nil removes a claim
 	grace  time.Duration
 
-	byPayload bool // Rotate gets only the payload of a token
+	header    string // the typ of the tokens' header, if not JWT
+	byPayload bool   // Rotate gets only the payload of a token
 }
 
 // tokens are the tokens of one login or refresh.
@@ -54,7 +56,7 @@ func (s *shop) sign(lifetime time.Duration, next jwt.MapClaims) string {
 	maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
 
 	token := jwt.NewWithClaims(jwt.SigningMethodHS256, claims)
-	token.Header["kid"] = "k"
+	token.Header["kid"], token.Header["typ"] = "k", cmp.Or(s.header, "JWT")
 	raw, err := token.SignedString([]byte(rig.IssuerSecret))
 	if err != nil {
 		s.t.Fatal(err)
@@ -152,7 +154,7 @@ func (s *shop) wantSpared(what string, node int, raw, hint string, last tokens) 
 }
 
 // Revoking a refresh token that does not say what it is ends its session, and revoking an access token spares it. That
-// holds for each generation, without the right hint, and at a node that knows the session only from replication.
+// holds for each generation, without a hint, and at a node that knows the session only from replication.
 func TestUntypedRefreshTokenEndsSessionAndAccessTokenSparesIt(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*shop){
@@ -168,9 +170,11 @@ func TestUntypedRefreshTokenEndsSessionAndAccessTokenSparesIt(t *testing.T) {
 				change(s)
 				for node := range s.nodes {
 					for gen := range 3 {
+						h := s.history(s.logIn(), 2)
+						if node == 0 || name != "long grace" { // only the node that rotates knows the grace period
+							s.wantEnded(fmt.Sprint("refresh token ", gen), node, h[gen].refresh, "", h[2])
+						}
 						for _, hint := range []string{"", "access_token"} {
-							h := s.history(s.logIn(), 2)
-							s.wantEnded(fmt.Sprint("refresh token ", gen), node, h[gen].refresh, hint, h[2])
 							h = s.history(s.logIn(), 2)
 							s.wantSpared(fmt.Sprint("access token ", gen), node, h[gen].access, hint, h[2])
 						}
@@ -296,6 +300,139 @@ func TestRevocationFailsIfSessionGoesOn(t *testing.T) {
 			if revoked := s.isRevoked(0, raw); status != 400 || !strings.Contains(text, cure) || !revoked {
 				t.Errorf("revoking a token = %d %s; revoked: %t; want 400 with %q, and true",
 					status, text, revoked, cure)
+			}
+		}
+	})
+}
+
+// An access token spares its session even if it lives nearly as long as the refresh token, or longer.
+func TestLongLivedAccessTokenSparesSession(t *testing.T) {
+	t.Parallel()
+	const hour, day = time.Hour, 24 * time.Hour
+	typed := jwt.MapClaims{"type": "refresh"}
+	for name, c := range map[string]struct {
+		access, refresh, age        time.Duration // age is that of the refresh token when it is spent
+		accessClaims, refreshClaims jwt.MapClaims
+		header                      string
+		onlyRotator                 bool // no other node can tell without the hint
+	}{
+		"half as long":        {access: hour, refresh: 2 * hour, refreshClaims: typed},
+		"untyped":             {access: hour / 4, refresh: hour / 2},
+		"days":                {access: 7 * day, refresh: 14 * day, refreshClaims: typed},
+		"near a fixed end":    {access: hour, refresh: 8 * hour, age: 380 * time.Minute, refreshClaims: typed},
+		"at+jwt":              {access: hour, refresh: hour / 2, header: "at+jwt"},
+		"Bearer":              {access: hour, refresh: hour / 2, accessClaims: jwt.MapClaims{"typ": "Bearer"}},
+		"api":                 {access: 30 * day, refresh: 7 * day, accessClaims: jwt.MapClaims{"type": "api"}},
+		"spent late":          {access: hour, refresh: 2 * hour, age: hour, refreshClaims: typed, onlyRotator: true},
+		"untyped, spent late": {access: hour, refresh: 2 * hour, age: 90 * time.Minute, onlyRotator: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s, _ := newShop(t)
+				for node := range 2 {
+					for _, hint := range []string{"", "access_token"} {
+						if c.onlyRotator && node != 0 && hint == "" {
+							continue
+						}
+						sid := rand.Text()
+						s.header, s.claims = "", c.refreshClaims
+						issued := time.Now().Add(-c.age).Unix()
+						s.rotate(s.sign(c.refresh-c.age, jwt.MapClaims{"sid": sid, "iat": issued}))
+						next := s.sign(c.refresh, jwt.MapClaims{"sid": sid, "gen": 1})
+						s.header, s.claims = c.header, c.accessClaims
+						access := s.sign(c.access, jwt.MapClaims{"sid": sid})
+						s.wantSpared("an access token", node, access, hint, tokens{refresh: next})
+					}
+				}
+			})
+		})
+	}
+}
+
+// Neither a wrong hint nor an unusual type saves the session of a token that has provably been spent.
+func TestSpentTokenEndsSessionWhateverItIsCalled(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, _ := newShop(t)
+		for hint, claims := range map[string]jwt.MapClaims{"access_token": nil, "": {"type": "rt"}} {
+			s.claims = claims
+			for node := range s.nodes {
+				login := s.logIn()
+				time.Sleep(2 * time.Second)
+				h := s.history(login, 1)
+				time.Sleep(time.Second) // for replication
+				s.wantEnded("the last spent token", node, h[0].refresh, hint, h[1])
+			}
+			h := s.history(s.logIn(), 3)
+			s.wantEnded("an older spent token", 0, h[0].refresh, hint, h[3])
+		}
+	})
+}
+
+// Revoking a dead token needs no quorum, unless the node lags and the token may be a refresh token.
+func TestDeadTokenNeedsNoQuorum(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, c := newShop(t)
+		want200 := func(what, raw, hint string) {
+			t.Helper()
+			if status, text := s.revoke(2, raw, hint); status != 200 {
+				t.Errorf("revoking %s = %d %s, want 200", what, status, text)
+			}
+		}
+		revoked, expired := s.logIn().access, s.sign(-time.Hour, nil)
+		want200("an active token", revoked, "")
+
+		c.Isolate(s.nodes[2])
+		want200("a revoked token", revoked, "")
+		want200("an expired token", expired, "")
+		time.Sleep(10 * time.Second)
+		want200("an expired access token at a node that lags", expired, "access_token")
+	})
+}
+
+// An expired token is invalid under any key. But as a refresh token it would have ended its session.
+func TestExpiredTokenNeedsNoValidSignature(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, _ := newShop(t)
+		for _, c := range []struct {
+			ago    time.Duration
+			claims jwt.MapClaims
+			hint   string
+			want   int
+		}{
+			{time.Hour, nil, "", 200},
+			{time.Minute, nil, "", 400}, // within a verifier's leeway
+			{time.Hour, nil, "refresh_token", 400},
+			{time.Hour, jwt.MapClaims{"type": "refresh"}, "", 400},
+		} {
+			raw := s.sign(-c.ago, c.claims)
+			if status, text := s.revoke(0, raw[:len(raw)-7]+"AAAAAAA", c.hint); status != c.want {
+				t.Errorf("revoking %+v = %d %s", c, status, text)
+			}
+		}
+	})
+}
+
+// A refresh token gets 400 only if other tokens of its session can go on.
+func TestUnusualSessionFailsOnlyIfTokensGoOn(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, _ := newShop(t)
+		for _, c := range []struct {
+			claims jwt.MapClaims
+			want   int
+		}{
+			{jwt.MapClaims{"sid": false}, 200},
+			{jwt.MapClaims{"sid": []string{rand.Text()}}, 400},
+			{jwt.MapClaims{"sid": "web", "iat": time.Now().Add(20 * time.Second).Unix()}, 400},
+		} {
+			login := s.issue(c.claims)
+			status, text := s.revoke(0, login.refresh, "refresh_token")
+			if status != c.want || !s.isRevoked(0, login.refresh) || status == 400 && s.isRevoked(0, login.access) {
+				t.Errorf("revoking %+v = %d %s, or the verdicts do not fit", c, status, text)
 			}
 		}
 	})

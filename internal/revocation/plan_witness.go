@@ -49,10 +49,10 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 
 		cause := ""
 		for _, k := range entry.Kinds {
-			if k.Until < now || k.holder != user && (k.Shared < now || w.mayMeanOthers(entry, &k, now)) {
-				continue
+			mayBeTheirs := k.holder == user || k.Shared >= now && !w.mayMeanOthers(entry, &k, now)
+			if k.Until >= now && mayBeTheirs && !k.Issuers.excludes(w.Request) {
+				cause = cmp.Or(t.kindWitness(s, entry, &k, w, now), cause)
 			}
-			cause = cmp.Or(t.kindWitness(s, entry, &k, w, now), cause)
 		}
 		why, excused = cause, excused || cause == ""
 	}
@@ -80,11 +80,11 @@ func (w Intent) refreshAdvice(p *Policy, k *tokenKind) string {
 		"to them. If you end them yourself, revoke the user, or block by a match"
 }
 
-// mayMeanOthers reports whether the write may be for a user of another issuer than those with tokens of kind k.
+// mayMeanOthers reports whether the write names no issuer, and there are others than those with tokens of kind k.
 func (w Intent) mayMeanOthers(entry *issuerStats, k *tokenKind, now int64) bool {
 	_, named := w.issuer()
 	ofOthers := func(o tokenKind) bool { return o.Until >= now && k.Issuers != 0 && o.Issuers&^k.Issuers != 0 }
-	return k.Issuers.excludes(w.Request) || !named && slices.ContainsFunc(entry.Kinds, ofOthers)
+	return !named && slices.ContainsFunc(entry.Kinds, ofOthers)
 }
 
 // kindWitness is [Table.Witness] for the tokens of kind k, which may be the user's. The caller holds s.mu.

@@ -157,6 +157,7 @@ func TestTokensAheadFailTheirOwnCutoffs(t *testing.T) {
 
 	const ofBlog = `{"who":{"issuer":"blog","user":"1"}}`
 	a.wantOutcome("ok", "Revoke", `{"who":{"user":"1"}}`)
+	a.wantOutcome("ok", "Revoke", `{"who":{"issuer":"shop","user":"92"}}`)
 	a.wantOutcome("ok", "Revoke",
 		`{"token":"`+a.sign(-60, `"iss":"shop","sub":"1"`)+`","verified":true,"scope":"SCOPE_SUBJECT"}`)
 	a.wantOutcome("incomplete", "Revoke", ofBlog)

@@ -121,6 +121,11 @@ func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
 	return n.tokenStats.all.RefreshSurvives(n.Policy(), c, n.Now())
 }
 
+// TypesRefresh is [revocation.TokenStats.TypesRefresh] for the trusted statistics.
+func (n *Node) TypesRefresh(c *revocation.Claims) bool {
+	return n.tokenStats.trusted.TypesRefresh(n.Policy(), c)
+}
+
 // Witness returns the cause and the cure if a stored write leaves tokens active that it is meant to cover, and
 // otherwise "". by may be nil.
 func (n *Node) Witness(w revocation.Intent, by *Writer) (why string) {

@@ -36,7 +36,8 @@ var (
 	// constantSubjectPattern matches what applications put into sub in place of a user, such as "login" or
 	// "JWTServiceAccessToken".
 	constantSubjectPattern = regexp.MustCompile(
-		`(?i)^[a-z _-]*(?:login|access|auth|token|user|subject|jwt|api)[a-z _-]*$`)
+		`(?i)^(?:(?:login|access|auth(?:entication|orization)?|token|user|details|subject|jwt|api|service)[ _-]?)+$` +
+			`|^(?:[a-z]+[ _-])+(?:login|auth|token|jwt|api)$`)
 )
 
 // uniqueness classifies id, which is the token id or the session id of c.

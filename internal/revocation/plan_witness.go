@@ -49,7 +49,9 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 
 		cause := ""
 		for _, k := range entry.Kinds {
-			mayBeTheirs := k.holder == user || k.Shared >= now && !w.mayMeanOthers(entry, &k, now)
+			// A logout for all issuers is meant to cover the newest tokens of each.
+			mayBeTheirs := k.holder == user ||
+				k.Shared >= now && (k.Ahead && w.AllOfUser || !w.mayMeanOthers(entry, &k, now))
 			if k.Until >= now && mayBeTheirs && !k.Issuers.excludes(w.Request) {
 				cause = cmp.Or(t.kindWitness(s, entry, &k, w, now), cause)
 			}
@@ -80,11 +82,11 @@ func (w Intent) refreshAdvice(p *Policy, k *tokenKind) string {
 		"to them. If you end them yourself, revoke the user, or block by a match"
 }
 
-// mayMeanOthers reports whether the write names no issuer, and there are others than those with tokens of kind k.
+// mayMeanOthers reports whether the write may be for a user of another issuer than those with tokens of kind k.
 func (w Intent) mayMeanOthers(entry *issuerStats, k *tokenKind, now int64) bool {
 	_, named := w.issuer()
 	ofOthers := func(o tokenKind) bool { return o.Until >= now && k.Issuers != 0 && o.Issuers&^k.Issuers != 0 }
-	return !named && slices.ContainsFunc(entry.Kinds, ofOthers)
+	return !k.Issuers.isExact() || !named && slices.ContainsFunc(entry.Kinds, ofOthers)
 }
 
 // kindWitness is [Table.Witness] for the tokens of kind k, which may be the user's. The caller holds s.mu.
@@ -110,7 +112,7 @@ func (t *Table) kindWitness(s *TokenStats, entry *issuerStats, k *tokenKind, w I
 		return ""
 	}
 
-	// The tokens that this node has seen itself decide. Of others it can only tell if all tokens were revoked.
+	// Of tokens that others have seen, this node can only tell if all tokens were revoked.
 	newest := Claims{iat: cmp.Or(k.Newest, w.CutAt), hasIAT: true}
 	newest.known[placeIssuer], _ = w.Match.Get("iss")
 	active := t.Check(&newest, now).Status != Revoked
@@ -119,7 +121,7 @@ func (t *Table) kindWitness(s *TokenStats, entry *issuerStats, k *tokenKind, w I
 			if t.isActive(r, now) {
 				return why
 			}
-			active = false
+			active = active && !k.local
 		}
 	}
 	if !active {

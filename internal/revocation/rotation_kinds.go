@@ -20,8 +20,8 @@ const (
 	minUndatedRefreshLeft = int64(90 * time.Minute / time.Millisecond)
 )
 
-// RotatedKinds has the lifetimes of the tokens that a node has rotated, by [Policy.rotationKind]. The zero value is
-// empty. It is safe for concurrent use.
+// RotatedKinds has the lifetimes of the untyped tokens that a node has rotated, by [Policy.rotationKind]. The zero
+// value is empty. It is safe for concurrent use.
 type RotatedKinds struct {
 	mu    sync.Mutex
 	kinds map[uint64]rotatedKind
@@ -32,7 +32,10 @@ type rotatedKind struct{ shortest, longest, grace int64 }
 
 // Add records that c has been rotated with this grace period.
 func (k *RotatedKinds) Add(p *Policy, c *Claims, grace time.Duration, now int64) {
-	key, lifetime := p.rotationKind(c, IsRefresh(c)), lifetimeOf(c, now)
+	if IsRefresh(c) {
+		return
+	}
+	key, lifetime := p.rotationKind(c), lifetimeOf(c, now)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -48,12 +51,13 @@ func (k *RotatedKinds) Add(p *Policy, c *Claims, grace time.Duration, now int64)
 
 // Rotates reports whether r, which does not call itself a refresh token, is one that rotates. stored is the record with
 // the [Mark] of its session, or zero. grace is the grace period to assume if k knows none. If access is set, r is said
-// to be an access token, and counts only if it has provably been spent.
-func (k *RotatedKinds) Rotates(p *Policy, r *Refresh, stored Record, grace time.Duration, access bool) bool {
+// to be an access token, and counts only if it has provably been spent. issuerTypes is [TokenStats.TypesRefresh].
+func (k *RotatedKinds) Rotates(
+	p *Policy, r *Refresh, stored Record, grace time.Duration, access, issuerTypes bool,
+) bool {
 	c := r.Claims
 	k.mu.Lock()
-	kind, known := k.kinds[p.rotationKind(c, false)]
-	_, issuerTypes := k.kinds[p.rotationKind(c, true)]
+	kind, known := k.kinds[p.rotationKind(c)]
 	k.mu.Unlock()
 	if !known {
 		kind.grace = grace.Milliseconds()
@@ -86,16 +90,11 @@ func (k *RotatedKinds) Rotates(p *Policy, r *Refresh, stored Record, grace time.
 func withinSecond(a, b int64) bool { return max(a, b)-1000 <= min(a, b) }
 
 // rotationKind returns the hash of c's issuer, types and claim names. It leaves out the claims that a rotation adds,
-// and those that a token has only if it was passed whole. With typed, it returns the one kind of all tokens of that
-// issuer which call themselves refresh tokens.
-func (p *Policy) rotationKind(c *Claims, typed bool) uint64 {
+// and those that a token has only if it was passed whole.
+func (p *Policy) rotationKind(c *Claims) uint64 {
 	var h maphash.Hash
 	h.SetSeed(idHashSeed)
 	h.WriteString(c.Issuer())
-	if typed {
-		h.WriteByte(1)
-		return h.Sum64()
-	}
 
 	ignored := [...]string{"gen", authTime, p.settings(c.Issuer()).roleClaims()[sessionRole], HeaderKID}
 	for _, o := range c.others {

@@ -52,6 +52,8 @@ type issuerStats struct {
 	Rounded   bool // some user ids are floats of at least 2^53, which may have lost digits
 	Unrounded bool // some user ids are not such floats
 
+	Typed issuerSet `json:",omitempty"` // the issuers whose refresh tokens say what they are
+
 	Users    userStats   `json:",omitzero"`
 	Rounding rounding    `json:",omitzero"`
 	Kinds    []tokenKind `json:",omitempty"` // the kinds of tokens that people use, sorted by Until
@@ -90,6 +92,9 @@ func (s *TokenStats) add(p *Policy, c *Claims, use Use, now int64, ofKind func(*
 	if t := s.addClaims(p, c); t != nil {
 		s.recordRoles(t, c)
 		s.recordTimes(t, p, c, now)
+		if IsRefresh(c) {
+			s.addTyped(t, issuerSetOf(c.Issuer()))
+		}
 		s.narrowIntegerClaims(t, func(claim string) bool {
 			_, ok := c.Lookup(claim).Version()
 			return ok
@@ -103,6 +108,20 @@ func (s *TokenStats) add(p *Policy, c *Claims, use Use, now int64, ofKind func(*
 	for _, a := range c.actors() {
 		s.addClaims(p, a.withRoleClaims(p.settings(a.Issuer())))
 	}
+}
+
+// addTyped adds issuers to t.Typed. The caller holds s.mu.
+func (s *TokenStats) addTyped(t *issuerStats, issuers issuerSet) {
+	s.changedIf(issuers&^t.Typed != 0)
+	t.Typed |= issuers
+}
+
+// TypesRefresh reports whether refresh tokens of c's issuer have said what they are.
+func (s *TokenStats) TypesRefresh(p *Policy, c *Claims) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, t := s.entryOf(p, c)
+	return issuerSetOf(c.Issuer())&^t.Typed == 0 && t.Typed.isExact()
 }
 
 // addClaims records the claims of c under its issuer and returns that entry. It returns nil if the issuer is not

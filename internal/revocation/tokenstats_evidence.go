@@ -26,6 +26,7 @@ type kindEvidence struct {
 	Issuers issuerSet `json:",omitempty"`
 
 	holder uint64 // the hash of the user who showed the latest token; 0 if there was none in this process
+	local  bool   // this process has seen all these tokens itself
 }
 
 // tooFarAhead reports whether the lead exceeds what a cutoff can make up for.
@@ -47,5 +48,7 @@ func (s *TokenStats) addEvidence(k *tokenKind, e kindEvidence, now int64) {
 	if e.Newest/newestStep > k.Newest/newestStep {
 		s.version++ // but it is not worth a write to the disk
 	}
+	hearsay := e.holder == 0 && (e.Newest > k.Newest || k.Shared > before.Shared)
+	k.local = (k.local || before == kindEvidence{}) && !hearsay
 	k.Newest, k.holder = max(k.Newest, e.Newest), cmp.Or(e.holder, k.holder)
 }

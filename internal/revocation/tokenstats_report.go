@@ -67,6 +67,7 @@ func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
 		s.addUsers(&t.Users, &r.Users)
+		s.addTyped(t, r.Typed)
 		r.Rounding.Lead += min(r.Now-now, 0) // the sender's clock may be the slow one
 		s.addRounding(t, r.Rounding, p.settings(name), now)
 		s.mergeKinds(t, r, p.settings(name), now)

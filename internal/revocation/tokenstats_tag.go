@@ -1,6 +1,9 @@
 package revocation
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+	"math/bits"
+)
 
 // An idTag tells ids apart in statistics that are stored and sent. Ids with different tags differ, and its 16 bits name
 // nobody. The zero tag stands for no id.
@@ -20,6 +23,9 @@ func issuerSetOf(iss string) issuerSet {
 	tag := idTagOf(iss)
 	return 1<<(tag%32) | 1<<(32+tag/32%32)
 }
+
+// isExact reports whether s has so few issuers that it hardly ever contains another by chance.
+func (s issuerSet) isExact() bool { return bits.OnesCount64(uint64(s)) <= 8 }
 
 // excludes reports whether r is evidently for the tokens of another issuer than those in s.
 func (s issuerSet) excludes(r *Request) bool {

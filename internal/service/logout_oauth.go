@@ -106,7 +106,8 @@ func (w *Writer) writeRevocation(ctx context.Context, by Call, p *logoutPlan) (_
 // if one of them says the opposite.
 func (p *logoutPlan) rotates(t *requestToken, access bool) bool {
 	r, mark, ok := p.rotationOf(t)
-	return ok && p.writer.rotatedKinds.Rotates(p.policy, &r, mark, DefaultGrace, access)
+	return ok && p.writer.rotatedKinds.Rotates(p.policy, &r, mark, DefaultGrace, access,
+		p.writer.node.TypesRefresh(t.Claims))
 }
 
 // rotationOf returns what Rotate would read from t, and the record with the mark of its session, which may be zero. ok

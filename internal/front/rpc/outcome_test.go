@@ -161,6 +161,7 @@ func TestTokensAheadFailTheirOwnCutoffs(t *testing.T) {
 	a.wantOutcome("ok", "Revoke",
 		`{"token":"`+a.sign(-60, `"iss":"shop","sub":"1"`)+`","verified":true,"scope":"SCOPE_SUBJECT"}`)
 	a.wantOutcome("incomplete", "Revoke", ofBlog)
+	a.wantOutcome("incomplete", "Logout", logoutOfUser("1"))
 	for _, jti := range []string{"ahead1", "ahead2"} {
 		a.wantOutcome("ok", "Revoke", `{"match":{"claims":{"jti":"`+jti+`"}}}`)
 	}
@@ -222,7 +223,7 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 		"one new name":                {seen: []string{constant}, n: 2},
 		"many names of a number":      {seen: []string{`"sub":"4711","username":"u$"`}, n: 9},
 		"the audience":                {seen: []string{`"sub":"shop","username":"u$"`}, n: 3, refused: true},
-		"many names of a name":        {seen: []string{`"sub":"alice","email":"u$@shop.test"`}, n: 9},
+		"many names of a name":        {seen: []string{`"sub":"superuser","email":"u$@shop.test"`}, n: 9},
 		"ids of tokens":               {seen: []string{`"sub":"admin","id":$`}, n: 9},
 		"many names, then a stranger": {seen: []string{constant, `"sub":"bob"`}, n: 9},
 		"sub is stated":               {seen: []string{constant}, n: 3, claim: "sub"},

@@ -98,6 +98,7 @@ func confirmed[T comparable](s *tokenStats, by *Writer, find func(*revocation.To
 // and empty if the node has verified the signature.
 func (n *Node) Saw(c *revocation.Claims, use revocation.Use, limited string) {
 	now := n.statsClock()
+	use |= n.table.UseOf(c, now)
 	n.table.Remember(n.tokenStats.reportedBy(limited), c, use, now)
 	n.tokenStats.all.Add(n.Policy(), c, use, now)
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,7 +55,9 @@ func newReporter(m *mirror) *reporter {
 // drainSamples adds the sampled tokens to the statistics.
 func (r *reporter) drainSamples() {
 	if r.m.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
-		r.sampler.Drain(r.stats, r.m.Policy(), r.m.clock.Now().UnixMilli())
+		s := r.m.snap.Load()
+		r.sampler.Drain(r.stats, r.m.Policy(), s.table.UseOf, r.m.clock.Now().UnixMilli())
+		runtime.KeepAlive(s)
 		r.mu.Lock() // so that the version never falls
 		defer r.mu.Unlock()
 		r.version.Store(r.stats.Version())

@@ -152,11 +152,27 @@ func (t *Table) loginWitness(s *TokenStats, c *Claims, now int64) string {
 // RefreshAdvice says how a logout can reach the refresh token.
 const RefreshAdvice = "pass it to the logout, or give all tokens of a login the same random session id"
 
+// UseOf returns the [Use] of a check of c at the wall clock now. A token that is dated ahead so as to just pass its
+// user's cutoff says nothing about the issuer's clock. Otherwise each cutoff would move the next one further.
+func (t *Table) UseOf(c *Claims, now int64) Use {
+	issued, _ := t.Policy().IssuedAt(c)
+	if issued <= now {
+		return 0
+	}
+	_, steps := t.Explain(c, now)
+	if slices.ContainsFunc(steps, func(s Step) bool {
+		return s.Class == ClassIssuedBefore && s.Found != nil && UsableAfter(s.Found.Value) == issued
+	}) {
+		return postdated
+	}
+	return 0
+}
+
 // Remember adds a token to s as [TokenStats.Add] does, and remembers it as a possible witness. now is the wall clock in
 // Unix milliseconds.
 func (t *Table) Remember(s *TokenStats, c *Claims, use Use, now int64) {
 	var bases []Fingerprint
-	if issued, _ := t.Policy().IssuedAt(c); use == AsRefresh || IsRefresh(c) || issued > now+MaxAhead.Milliseconds() {
+	if issued, _ := t.Policy().IssuedAt(c); use&AsRefresh != 0 || IsRefresh(c) || issued > now+MaxAhead.Milliseconds() {
 		bases = t.basesOf(c)
 	}
 	s.add(t.Policy(), c, use, now, func(entry *issuerStats, k tokenKind) {

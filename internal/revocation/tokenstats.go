@@ -73,11 +73,14 @@ type issuerStats struct {
 // NewTokenStats returns an empty TokenStats.
 func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*issuerStats{}} }
 
-// Use says how a token was presented. It is 0 for a check.
+// Use is a set of facts on how a token was presented. It is usually empty for a check.
 type Use uint8
 
-// AsRefresh is the use as a refresh token, even if the claims do not say that it is one.
-const AsRefresh Use = 1
+// The elements of a [Use].
+const (
+	AsRefresh Use = 1 << iota // as a refresh token, even if its claims do not say that it is one
+	postdated                 // see [Table.UseOf]
+)
 
 // Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
 func (s *TokenStats) Add(p *Policy, c *Claims, use Use, now int64) {

@@ -65,7 +65,7 @@ func (s *Settings) isServiceToken(c *Claims) bool {
 // recordKind records the [tokenKind] of c and returns it, or else the zero kind. It skips expired tokens. Unless c is a
 // refresh token, it also skips tokens of services, and checks that gave only ids. The caller holds s.mu.
 func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, now int64) (k tokenKind) {
-	refresh := use == AsRefresh || IsRefresh(c)
+	refresh := use&AsRefresh != 0 || IsRefresh(c)
 	settings := p.settings(c.Issuer())
 	remaining := settings.lifetimeLeft(c, now)
 	if remaining <= 0 || !refresh && (settings.isServiceToken(c) || *c.knownValue(placeGivenInput) == givenOnlyIDs) {
@@ -98,11 +98,15 @@ func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, n
 	case guest:
 	case user != "":
 		s.recordUser(t, c, user)
+		s.recordSwitch(&t.Users, c.idValue(settings.roleClaims()[userRole], settings), settings.tokenIDs(c).session)
 	case refresh:
 		k.Newest = max(issued, 1) // a token without a time of issue counts as the oldest
 	}
 	k.IDs = s.addKind(t, k, ids, now+remaining, remaining/8, now)
 
+	if use&postdated != 0 {
+		return k
+	}
 	ahead := tokenKind{User: k.User, Refresh: refresh, Ahead: true}
 	if issued <= settings.newestIssue(now) {
 		s.addRounding(t, rounding{max(issued, now) - now, now + roundingTTL, k.Issuers}, settings, now)
@@ -337,7 +341,7 @@ func (t *issuerStats) whyMissed(k *tokenKind, p *Policy, s *Settings, m Match, r
 		// A token has its user's id as the issuer writes it, so other formats are other people's, as SAML users are. An
 		// id that was typed may be the wrong one, unless only a single user has had the other format.
 		case !idFormatOf(c.value).canOccurIn(k.IDs[c.name]) &&
-			(r.Token == nil && k.Shared != 0 || len(t.Roles[0].Used) > 1):
+			(r.Token == nil && k.Shared != 0 || len(t.Roles[0].Used) > 1 || t.Users.Switched&k.IDs[c.name] != 0):
 			return fmt.Sprintf("name the user by %s, and this id is %s%s", k.IDs[c.name], idFormatOf(c.value), advice)
 		case c.name == "sub" && slices.Contains(t.Roles[0].Beside, k.User):
 			return "name the user in " + k.User + ", and others by a different id" + advice

@@ -204,7 +204,7 @@ func TestSamplerCatchesARareKindOfToken(t *testing.T) {
 	common := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
 	rare := claimsf(t, `{"tid":1,"a":2}`) // tid stands in for tenant_id, so TokenStats finds it under that name too
 	offerCommonThenRare(s, common, rare)
-	s.Drain(stats, reportPolicy(t, Policy{Together: true}), reportNow)
+	s.Drain(stats, reportPolicy(t, Policy{Together: true}), newTable(t, Policy{}).UseOf, reportNow)
 
 	got := stats.issuers[""] // with Together, all tokens count for the issuer ""
 	for _, name := range []string{"scope", "client_id", "tenant_id", "a"} {
@@ -223,7 +223,7 @@ func TestSamplerKeepsACopyOfTheClaims(t *testing.T) {
 	if err := c.Set("A", Int(1)); err != nil {
 		t.Fatalf("Set: %v", err)
 	}
-	s.Drain(stats, reportPolicy(t, Policy{Together: true}), reportNow)
+	s.Drain(stats, reportPolicy(t, Policy{Together: true}), newTable(t, Policy{}).UseOf, reportNow)
 
 	got := stats.issuers[""] // with Together, all tokens count for the issuer ""
 	if !got.mayHaveClaim("a") {

@@ -102,12 +102,14 @@ func (s *Sampler) store(c *Claims) {
 	s.numOthers += len(c.others)
 }
 
-// Drain adds the tokens that s holds to stats, and forgets them. now is in Unix milliseconds.
-func (s *Sampler) Drain(stats *TokenStats, p *Policy, now int64) {
+// Drain adds the tokens that s holds to stats, and forgets them. useOf is [Table.UseOf], and now is in
+// Unix milliseconds.
+func (s *Sampler) Drain(stats *TokenStats, p *Policy, useOf func(*Claims, int64) Use, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.numTokens {
-		stats.Add(p, s.tokens[i].Copy(), 0, now) // Copy detaches the actors from the caller's claims
+		c := s.tokens[i].Copy() // which detaches the actors from the caller's claims
+		stats.Add(p, c, useOf(c, now), now)
 	}
 
 	clear(s.tokens[:s.numTokens])

@@ -9,10 +9,29 @@ import (
 
 // userStats says how many users an issuer's tokens have had. It is stored and sent as JSON.
 type userStats struct {
-	Many idFormat `json:",omitempty"` // not 0 once there were two user ids; the other fields are then empty
+	Many idFormat `json:",omitempty"` // not 0 once there were two user ids; Sole and People are then empty
 	Sole idTag    `json:",omitempty"` // the one id that all tokens have had
 	// People has, for each other claim that names a user, the tags of up to minPeople of its values.
 	People map[string][]idTag `json:",omitempty"`
+	// Switched has the formats between which the user id has changed within one session, as after a migration.
+	Switched idFormat `json:",omitempty"`
+
+	sessions [256]sessionFormat // recent sessions, by the low byte of their hash; neither stored nor sent
+}
+
+// sessionFormat is the hash of a recent session, and the format of its user's id.
+type sessionFormat struct {
+	session uint32
+	user    idFormat
+}
+
+// recordSwitch records the format of the user id in the session with this hash. The caller holds s.mu.
+func (s *TokenStats) recordSwitch(u *userStats, user Value, session uint64) {
+	held, seen := &u.sessions[uint8(session)], sessionFormat{uint32(session >> 32), idFormatOf(user)}
+	if session != 0 && held.session == seen.session && held.user != seen.user {
+		s.addUsers(u, &userStats{Switched: held.user | seen.user})
+	}
+	*held = seen
 }
 
 // minPeople is how many names the only user id must have had to count as a constant. One person may have had two.
@@ -32,10 +51,10 @@ func (s *TokenStats) recordUser(t *issuerStats, c *Claims, user string) {
 
 // addUsers adds o, from a token or a report, to u. The caller holds s.mu.
 func (s *TokenStats) addUsers(u, o *userStats) {
-	s.changedIf(u.Many == 0 && (o.Many != 0 || o.Sole != 0 && o.Sole != u.Sole))
-	u.Sole = cmp.Or(u.Sole, o.Sole)
+	s.changedIf(u.Many == 0 && (o.Many != 0 || o.Sole != 0 && o.Sole != u.Sole) || o.Switched&^u.Switched != 0)
+	u.Sole, u.Switched = cmp.Or(u.Sole, o.Sole), u.Switched|o.Switched
 	if u.Many|o.Many != 0 || o.Sole != 0 && o.Sole != u.Sole {
-		*u = userStats{Many: allFormats}
+		u.Many, u.Sole, u.People = allFormats, 0, nil
 	}
 	for name, people := range o.People {
 		for _, person := range people {

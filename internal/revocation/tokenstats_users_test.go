@@ -31,6 +31,11 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 			byID:   true,
 		},
 		{
+			name:    "eve's session has had both formats, so bob's may have too",
+			tokens:  bob + eve + `"sub":5,"sid":"e"`,
+			byToken: true, byID: true,
+		},
+		{
 			name:    "a numeric id in another claim may be bob's",
 			tokens:  bob + ` "user_id":5`,
 			byToken: true, byID: true,

@@ -139,6 +139,8 @@ func (r *oracleRun) tell(s oracle.Story) []*oracle.Token {
 	for _, step := range s.Steps {
 		if step.Login != nil {
 			tokens = append(tokens, step.Login(time.Now()))
+			// A token that is shown ahead of its iat moves its issuer's cutoffs, which the model does not imitate.
+			time.Sleep(time.Until(tokens[len(tokens)-1].Issued.To))
 			r.askAll(tokens[len(tokens)-1:], 2)
 			continue
 		}

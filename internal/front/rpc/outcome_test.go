@@ -282,3 +282,13 @@ func TestRevokeFailsIfItsTokenStaysActive(t *testing.T) {
 	a.wantOutcome("incomplete", "Revoke", `{"token":"`+a.sign(60, `"sub":"ann"`)+`","scope":"SCOPE_SUBJECT"}`)
 	a.wantOutcome("ok", "Revoke", `{"token":"`+a.sign(60, `"sub":"bob"`)+`"}`)
 }
+
+// An application may date a new token at usableAfter instead of waiting. That does not move the next cutoff.
+func TestTokenDatedAtUsableAfterMovesNoCutoff(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	for _, user := range []string{"ann", "bob"} {
+		a.wantOutcome("ok", "Revoke", `{"who":{"user":"`+user+`"}}`)
+		a.wantVerdict("ACTIVE", "the next token of "+user, a.sign(1, `"sub":"`+user+`"`))
+	}
+}

@@ -36,8 +36,10 @@ var (
 	// constantSubjectPattern matches what applications put into sub in place of a user, such as "login" or
 	// "JWTServiceAccessToken".
 	constantSubjectPattern = regexp.MustCompile(
-		`(?i)^(?:(?:login|access|auth(?:entication|orization)?|token|user|details|subject|jwt|api|service)[ _-]?)+$` +
-			`|^(?:[a-z]+[ _-])+(?:login|auth|token|jwt|api)$`)
+		`(?i)^[a-z _-]*(?:login|access|auth|token|user|subject|jwt|api)[a-z _-]*$`)
+	// impersonalPattern narrows constantSubjectPattern to compounds and the bare words, which leaves out "author".
+	impersonalPattern = regexp.MustCompile(
+		`.[A-Z _-]|^(?i:login|access|auth|authentication|authorization|token|user|subject|jwt|api)$`)
 )
 
 // uniqueness classifies id, which is the token id or the session id of c.
@@ -233,7 +235,7 @@ func (p *Policy) exemptionMatches(c *Claims, strict bool) ([]Match, error) {
 // isImpersonal reports whether id, the user id of c, evidently names no person: it is a word such as "login", or the
 // name of the token's issuer, audience or client.
 func (c *Claims) isImpersonal(id string) bool {
-	return constantSubjectPattern.MatchString(id) ||
+	return constantSubjectPattern.MatchString(id) && impersonalPattern.MatchString(id) ||
 		slices.Contains([]string{c.Issuer(), c.known[placeAudience].s, c.known[placeClient].s}, id)
 }
 

@@ -49,10 +49,13 @@ func (t *Table) Witness(s *TokenStats, w Intent, now int64) (why string) {
 
 		cause := ""
 		for _, k := range entry.Kinds {
-			// A logout for all issuers is meant to cover the newest tokens of each.
-			mayBeTheirs := k.holder == user ||
-				k.Shared >= now && (k.Ahead && w.AllOfUser || !w.mayMeanOthers(entry, &k, now))
-			if k.Until >= now && mayBeTheirs && !k.Issuers.excludes(w.Request) {
+			// A logout means the newest tokens of each issuer that it matches, and not only of its token's.
+			everyIssuer, scope := k.Ahead && w.AllOfUser, w.Request
+			if everyIssuer {
+				scope = &Request{Match: w.Match}
+			}
+			mayBeTheirs := k.holder == user || k.Shared >= now && (everyIssuer || !w.mayMeanOthers(entry, &k, now))
+			if k.Until >= now && mayBeTheirs && !k.Issuers.excludes(scope) {
 				cause = cmp.Or(t.kindWitness(s, entry, &k, w, now), cause)
 			}
 		}

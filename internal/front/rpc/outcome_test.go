@@ -162,6 +162,8 @@ func TestTokensAheadFailTheirOwnCutoffs(t *testing.T) {
 		`{"token":"`+a.sign(-60, `"iss":"shop","sub":"1"`)+`","verified":true,"scope":"SCOPE_SUBJECT"}`)
 	a.wantOutcome("incomplete", "Revoke", ofBlog)
 	a.wantOutcome("incomplete", "Logout", logoutOfUser("1"))
+	a.wantOutcome("incomplete", "Logout",
+		`{"token":"`+a.sign(-60, `"iss":"shop","sub":"1"`)+`","verified":true,"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
 	for _, jti := range []string{"ahead1", "ahead2"} {
 		a.wantOutcome("ok", "Revoke", `{"match":{"claims":{"jti":"`+jti+`"}}}`)
 	}
@@ -222,6 +224,7 @@ func TestIDThatAllUsersShareIsRefused(t *testing.T) {
 		"a number beside ids":         {seen: []string{`"sub":"1","userId":$`}, n: 3, refused: true},
 		"one new name":                {seen: []string{constant}, n: 2},
 		"many names of a number":      {seen: []string{`"sub":"4711","username":"u$"`}, n: 9},
+		"a compound":                  {seen: []string{`"sub":"userInfo","username":"u$"`}, n: 3, refused: true},
 		"the audience":                {seen: []string{`"sub":"shop","username":"u$"`}, n: 3, refused: true},
 		"many names of a name":        {seen: []string{`"sub":"superuser","email":"u$@shop.test"`}, n: 9},
 		"ids of tokens":               {seen: []string{`"sub":"admin","id":$`}, n: 9},
